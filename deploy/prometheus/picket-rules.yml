@@ -252,16 +252,23 @@ groups:
   - name: picket-log-shippers
     rules:
       - alert: PicketLogsRefused
-        # The collector has no series before its first failure, so increase() misses that failure.
+        # The collector sends a notice for each record that it gives up. An exporter with a queue drops what it fails to send.
+        # These counters have no series before their first record, so increase() misses that record.
         expr: |
           max by (instance, namespace, daemonset) (
-            increase(otelcol_exporter_send_failed_log_records{daemonset=~"logs-otlp.*"}[10m]) > 0
-              or (otelcol_exporter_send_failed_log_records{daemonset=~"logs-otlp.*"} > 0 unless otelcol_exporter_send_failed_log_records offset 10m)
+            increase(otelcol_exporter_sent_log_records{daemonset=~"logs-otlp.*", exporter="otlp_http/notice"}[10m]) > 0
+              or (otelcol_exporter_sent_log_records{daemonset=~"logs-otlp.*", exporter="otlp_http/notice"} > 0
+                unless otelcol_exporter_sent_log_records offset 10m)
+              or (
+                increase(otelcol_exporter_send_failed_log_records{daemonset=~"logs-otlp.*"}[10m]) > 0
+                  or (otelcol_exporter_send_failed_log_records{daemonset=~"logs-otlp.*"} > 0
+                    unless otelcol_exporter_send_failed_log_records offset 10m)
+              ) and on (instance, pod, exporter) otelcol_exporter_queue_capacity
               or increase(syslogng_connection_errors_total{daemonset=~"logs-syslog.*"}[10m]) > 0)
         labels: {severity: warning}
         annotations:
           summary: "The backend has refused logs of {{ $labels.instance }}"
-          description: The backend of {{ $labels.daemonset }} has answered with an error, or a connection to it has failed. Lines may be lost.
+          description: The backend of {{ $labels.daemonset }} refuses some records, or a connection to it has failed. Lines may be lost.
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketlogsrefused
 
       - alert: PicketLogsNotDelivered
@@ -278,11 +285,12 @@ groups:
           runbook_url: https://github.com/picketd/picket/blob/main/docs/alerts.md#picketlogsnotdelivered
 
       - alert: PicketLogQueueFull
+        # The small queue otlp_http/refused is full in any outage, which loses nothing.
         expr: |
           max by (instance, namespace, daemonset) (
-            otelcol_exporter_queue_size{daemonset=~"logs-otlp.*"} / otelcol_exporter_queue_capacity > 0.8
-              or increase(otelcol_exporter_enqueue_failed_log_records{daemonset=~"logs-otlp.*"}[10m]) > 0
-              or (otelcol_exporter_enqueue_failed_log_records{daemonset=~"logs-otlp.*"} > 0
+            otelcol_exporter_queue_size{daemonset=~"logs-otlp.*", exporter!="otlp_http/refused"} / otelcol_exporter_queue_capacity > 0.8
+              or increase(otelcol_exporter_enqueue_failed_log_records{daemonset=~"logs-otlp.*", exporter!="otlp_http/refused"}[10m]) > 0
+              or (otelcol_exporter_enqueue_failed_log_records{daemonset=~"logs-otlp.*", exporter!="otlp_http/refused"} > 0
                 unless otelcol_exporter_enqueue_failed_log_records offset 10m))
         labels: {severity: warning}
         annotations:

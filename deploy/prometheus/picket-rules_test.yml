@@ -408,6 +408,15 @@ tests:
       - {series: 'otelcol_exporter_send_failed_log_records{daemonset="logs-otlp", instance="later-failure"}', values: '5x19 9x20'}
       - {series: 'otelcol_exporter_send_failed_log_records{daemonset="logs-otlp", instance="past-failure"}', values: '5x40'}
       - {series: 'otelcol_exporter_send_failed_log_records{daemonset="traces", instance="other-daemon"}', values: '0+1x40'}
+      - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="first-failure"}', values: '100000x40'}
+      - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="later-failure"}', values: '100000x40'}
+      - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="past-failure"}', values: '100000x40'}
+      - {series: 'otelcol_exporter_queue_capacity{daemonset="traces", instance="other-daemon"}', values: '100000x40'}
+      - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="retried", exporter="otlp_http"}', values: '100000x40'}
+      - {series: 'otelcol_exporter_send_failed_log_records{daemonset="logs-otlp", instance="retried", exporter="otlp_http/backend"}', values: '0+9x40'}
+      - {series: 'otelcol_exporter_sent_log_records{daemonset="logs-otlp", instance="retried", exporter="otlp_http/record"}', values: '0+9x40'}
+      - {series: 'otelcol_exporter_sent_log_records{daemonset="logs-otlp", instance="first-notice", exporter="otlp_http/notice"}', values: '_x20 1x20'}
+      - {series: 'otelcol_exporter_sent_log_records{daemonset="logs-otlp", instance="later-notice", exporter="otlp_http/notice"}', values: '5x19 9x20'}
       - {series: 'syslogng_connection_errors_total{daemonset="logs-syslog", instance="closed"}', values: '0x19 1x20'}
       - {series: 'syslogng_connection_errors_total{daemonset="logs-syslog", instance="connected"}', values: '0x40'}
     promql_expr_test:
@@ -418,6 +427,8 @@ tests:
         exp_samples:
           - {labels: '{instance="first-failure"}', value: 1}
           - {labels: '{instance="later-failure"}', value: 1}
+          - {labels: '{instance="first-notice"}', value: 1}
+          - {labels: '{instance="later-notice"}', value: 1}
           - {labels: '{instance="closed"}', value: 1}
       - expr: count by (instance) (ALERTS{alertname="PicketLogsRefused", alertstate="firing"})
         eval_time: 31m
@@ -454,6 +465,9 @@ tests:
       - {series: 'otelcol_exporter_queue_size{daemonset="logs-otlp", instance="busy"}', values: '50000x12'}
       - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="busy"}', values: '100000x12'}
       - {series: 'otelcol_exporter_enqueue_failed_log_records{daemonset="logs-otlp", instance="full-disk"}', values: '_x10 100x3'}
+      - {series: 'otelcol_exporter_queue_size{daemonset="logs-otlp", instance="refusal", exporter="otlp_http/refused"}', values: '10x12'}
+      - {series: 'otelcol_exporter_queue_capacity{daemonset="logs-otlp", instance="refusal", exporter="otlp_http/refused"}', values: '10x12'}
+      - {series: 'otelcol_exporter_enqueue_failed_log_records{daemonset="logs-otlp", instance="refusal", exporter="otlp_http/refused"}', values: '0+9x12'}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="PicketLogQueueFull", alertstate="firing"})
         eval_time: 9m

@@ -7,8 +7,10 @@ package main
 import (
 	"os"
 
+	"github.com/open-telemetry/opentelemetry-collector-contrib/connector/failoverconnector"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/extension/basicauthextension"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/extension/storage/filestorage"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/transformprocessor"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/receiver/filelogreceiver"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/receiver/journaldreceiver"
 	"go.opentelemetry.io/collector/component"
@@ -16,6 +18,7 @@ import (
 	"go.opentelemetry.io/collector/confmap/provider/envprovider"
 	"go.opentelemetry.io/collector/confmap/provider/fileprovider"
 	"go.opentelemetry.io/collector/exporter/debugexporter"
+	"go.opentelemetry.io/collector/exporter/nopexporter"
 	"go.opentelemetry.io/collector/exporter/otlphttpexporter"
 	"go.opentelemetry.io/collector/otelcol"
 	"go.opentelemetry.io/collector/processor"
@@ -27,7 +30,7 @@ import (
 // kubernetes.go adds to these.
 var (
 	receivers  = []receiver.Factory{filelogreceiver.NewFactory(), journaldreceiver.NewFactory(), otlpreceiver.NewFactory()}
-	processors []processor.Factory
+	processors = []processor.Factory{transformprocessor.NewFactory()}
 )
 
 func main() {
@@ -53,10 +56,14 @@ func factories() (f otelcol.Factories, err error) {
 	if err != nil {
 		return f, err
 	}
+	f.Connectors, err = otelcol.MakeFactoryMap(failoverconnector.NewFactory())
+	if err != nil {
+		return f, err
+	}
 	f.Extensions, err = otelcol.MakeFactoryMap(basicauthextension.NewFactory(), filestorage.NewFactory())
 	if err != nil {
 		return f, err
 	}
-	f.Exporters, err = otelcol.MakeFactoryMap(debugexporter.NewFactory(), otlphttpexporter.NewFactory())
+	f.Exporters, err = otelcol.MakeFactoryMap(debugexporter.NewFactory(), nopexporter.NewFactory(), otlphttpexporter.NewFactory())
 	return f, err
 }

@@ -27,49 +27,70 @@ import (
 // gateway stands before the backend. It decodes each request with Google's protobuf library, which refuses text that is not UTF-8.
 type gateway struct {
 	backend *httputil.ReverseProxy // answers 502 while the backend is down
-	refusal atomic.Int32           // a status code, or 0
+	rule    atomic.Pointer[rule]
 }
 
+// rule returns the status code with which a gateway refuses an uncompressed request, or 0.
+type rule func(request []byte) int
+
+func always(status int) rule {
+	return func([]byte) int { return status }
+}
+
+func (g *gateway) refuse(r rule) { g.rule.Store(&r) }
+
+func (g *gateway) accept() { g.refuse(always(0)) }
+
 func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	status := int(g.refusal.Load())
+	var compressed bytes.Buffer
+	request, err := readLogs(io.TeeReader(r.Body, &compressed))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+
+	status := (*g.rule.Load())(request)
 	if status != 0 {
 		w.WriteHeader(status)
 		return
 	}
 
-	var request bytes.Buffer
-	if err := decodeLogs(io.TeeReader(r.Body, &request)); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	r.Body = io.NopCloser(&request)
+	r.Body = io.NopCloser(&compressed)
 	g.backend.ServeHTTP(w, r)
 }
 
-func decodeLogs(compressed io.Reader) error {
+func readLogs(compressed io.Reader) ([]byte, error) {
 	reader, err := gzip.NewReader(compressed)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	encoded, err := io.ReadAll(reader)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return proto.Unmarshal(encoded, &logs.LogsData{})
+	return encoded, proto.Unmarshal(encoded, &logs.LogsData{})
 }
 
-func otlpScene(f *fleet) (*scene, *gateway) {
+// startGateway listens on port 4320.
+func (f *fleet) startGateway() *gateway {
 	f.t.Helper()
-	of := otlp(f)
 	authorities := x509.NewCertPool()
 	authorities.AppendCertsFromPEM([]byte(f.read("backend.crt")))
 	g := &gateway{backend: httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: labtest.ControllerAddress + ":4318"})}
 	g.backend.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authorities}}
 	g.backend.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	g.accept()
+
 	listener, err := net.Listen("tcp", labtest.ControllerAddress+":4320")
 	f.must(err)
 	go func() { _ = http.ServeTLS(listener, g, f.path("backend.crt"), f.path("backend.key")) }() // until the process ends
+	return g
+}
 
+func otlpScene(f *fleet) (*scene, *gateway) {
+	f.t.Helper()
+	of := otlp(f)
+	g := f.startGateway()
 	s := newScene(f, of, f.replace(f.manifest(of), ":4318", ":4320"))
 	s.readsFiles = true
 	return s, g
@@ -97,14 +118,10 @@ func TestOTLPShipperAlerts(t *testing.T) {
 		s, g := otlpScene(f)
 		s.startAlerts()
 		s.play([]situation{
-			{"the backend refuses", func(s *scene) {
+			{"the backend refuses a record", func(s *scene) {
 				began := time.Now()
-				for _, status := range []int32{http.StatusInternalServerError, http.StatusNotFound, http.StatusUnauthorized} {
-					g.refusal.Store(status)
-					s.logFor(8*time.Second, 25)
-					g.refusal.Store(0)
-					s.acceptLoss()
-				}
+				g.refuse(poisonRule(http.StatusBadRequest))
+				s.host.Run("echo poison | logger")
 				s.expectAlert("PicketLogsRefused", began)
 			}},
 			{"a restart with a full queue", restartWithFullQueue},
@@ -149,7 +166,7 @@ func outgrowDisk(s *scene) {
 // damageQueue overwrites all pages of the file but its two headers, as a power failure can.
 func damageQueue(s *scene) {
 	began := time.Now()
-	s.host.Run("pkill -STOP otelcol && file=$(ls " + s.stateDir() + "/current/exporter_*) && " +
+	s.host.Run("pkill -STOP otelcol && file=" + s.stateDir() + "/current/exporter_otlp_http__logs && " +
 		"dd if=/dev/zero of=$file bs=4096 seek=2 count=$(($(stat --format=%s $file) / 4096 - 2)) conv=notrunc && pkill -KILL otelcol")
 	s.log(100)
 	s.expectAlert("PicketLogsNotRead", began)

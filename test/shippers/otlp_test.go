@@ -78,9 +78,12 @@ func otlp(f *fleet) shipper {
 		secret:       otlpSecret,
 		startBackend: func() func() { return f.start("backend.log", collector, "--config=backend.yaml") },
 		received:     func() string { return f.read("backend.log") },
-		bad: []badChange{
-			{"a wrong password", "right-password", "wrong-password", "otelcol_exporter_send_failed_log_records has grown"},
-			{"a wrong address", ":4318", ":4319", "otelcol_exporter_sent_log_records is 0"},
+		acceptedFile: "/dev/shm/accepted",
+		badForProbe: []badChange{
+			{"a wrong password", "right-password", "wrong-password", "the backend accepts no records"},
+			{"a wrong address", ":4318", ":4319", "the backend accepts no records"},
+		},
+		badForCheck: []badChange{
 			{"a wrong path", "include: [/var/log/", "include: [/var/logs/", "otelcol_fileconsumer_open_files is 0"},
 			{"a wrong journal mount", "{path: /run/log,", "{path: /run/lock,", "otelcol_receiver_accepted_log_records is 0"},
 		},
@@ -184,7 +187,9 @@ func TestHostLogsPage(t *testing.T) {
 		if err == nil {
 			t.Fatalf("the wrong password has passed:\n%s", out)
 		}
-		f.expect(out, strings.TrimSpace(f.printed("revision 2 failed")))
+		for line := range strings.Lines(f.printed("revision 2 failed")) {
+			f.expect(out, strings.TrimSpace(strings.TrimSuffix(line, "...\n")))
+		}
 		f.shell(login + correct)
 		f.expectOneChanged("the wrong password", before)
 		f.expectAllNumbers(s)

@@ -78,9 +78,7 @@ func (s *scene) play(situations []situation) {
 // numbered returns a command that prints new numbered lines, which are then expected at the backend.
 func (s *scene) numbered(count int) string {
 	s.batches++
-	for n := 1; n <= count; n++ {
-		s.logged = append(s.logged, fmt.Sprintf("numbered line %d of batch-%d.", n, s.batches))
-	}
+	s.logged = append(s.logged, numberedLines(count, fmt.Sprintf("batch-%d", s.batches))...)
 	return fmt.Sprintf("seq --format='numbered line %%.0f of batch-%d.' %d", s.batches, count)
 }
 

@@ -30,8 +30,12 @@ type shipper struct {
 	startBackend func() (stop func())
 	// received returns all that the backend has accepted, with each message once for each time it has arrived.
 	received func() string
-	// bad are changes that the check must stop. The first is a wrong credential.
-	bad []badChange
+	// badForProbe are changes that must stop without Prometheus. The first is a wrong credential.
+	badForProbe []badChange
+	// badForCheck are changes that the wave check must stop.
+	badForCheck []badChange
+	// acceptedFile is the file in the container whose time is that of the last successful test of the backend.
+	acceptedFile string
 	// filter is a good change, after which the shipper sends no line of an idle host.
 	filter func(manifest string) string
 	// checkData tests what only this shipper promises. It runs while the shipper works on all hosts, and may be nil.
@@ -44,56 +48,79 @@ type badChange struct {
 	cause          string // a part of the failure's message
 }
 
-// manifest returns the recipe with the backend's address, a short soak time, and the Secret.
+// manifest returns the shipper's recipe, ready to deploy.
 func (f *fleet) manifest(s shipper) string {
 	f.t.Helper()
 	recipe, err := os.ReadFile(filepath.Join(recipesDir, s.name+".yaml"))
 	f.must(err)
-	text := f.replace(string(recipe), "logs.example.com", labtest.ControllerAddress)
+	return f.configure(string(recipe), s)
+}
+
+// configure gives a recipe the backend's address, short times, and the Secret.
+func (f *fleet) configure(recipe string, s shipper) string {
+	f.t.Helper()
+	text := f.replace(recipe, "logs.example.com", labtest.ControllerAddress)
 	return f.withShortSoak(text) + "---\n" + s.secret
 }
 
 func (f *fleet) withShortSoak(recipe string) string {
 	f.t.Helper()
 	const protect = `    picket.io/protect: "true"`
+	recipe = strings.Replace(recipe, `progress-deadline: "120"`, `progress-deadline: "60"`, 1)
 	return f.replace(recipe, protect, "    picket.io/wave-soak: 10s\n"+protect)
 }
 
-// testBadChanges deploys with Ansible. The installation already has a wrong credential, and each bad change follows a working revision.
+// testBadChanges deploys with Ansible, at first without Prometheus. The installation already has a wrong credential, and each bad change
+// follows a working revision.
 func (f *fleet) testBadChanges(s shipper) {
-	const file = "prod/manifests/shipper.yaml"
-	f.startPrometheus("2s")
+	const (
+		file              = "prod/manifests/shipper.yaml"
+		push              = site + " --tags picket_manifests"
+		withoutPrometheus = " -e picket_prometheus_url="
+	)
 	s.startBackend()
 	good := f.manifest(s)
 	expectStop := func(change badChange, command string) {
-		before, began := f.containers(), time.Now()
+		before := f.containers()
+		began := time.Now()
 		f.write(file, f.replace(good, change.old, change.new))
 		out, err := f.try(command)
 		if err == nil {
 			f.t.Fatalf("%s has passed:\n%s", change.name, out)
 		}
-		f.expect(out, "failed its check", change.cause)
+		f.expect(out, change.cause)
 		f.expectOneChanged(change.name, before)
 		f.t.Logf("%s was stopped after %s: %s", change.name, time.Since(began).Round(time.Second), causePattern.FindString(out))
 	}
-
-	expectStop(s.bad[0], site)
-	f.write(file, good)
-	f.shell(site + " --tags picket_manifests")
-	f.startNumbering()
-	for _, change := range s.bad {
-		expectStop(change, site+" --tags picket_manifests")
-		f.door().Eventually("picket rollout accept ds/" + s.name)
-		f.door().Run("picket rollout status ds/" + s.name)
+	expectRollbacks := func(changes []badChange, command string) {
+		for _, change := range changes {
+			expectStop(change, command)
+			f.door().Eventually("picket rollout accept ds/" + s.name)
+			f.door().Run("picket rollout status ds/" + s.name)
+		}
 	}
+
+	expectStop(s.badForProbe[0], site+withoutPrometheus)
+	f.machines[0].Run("seq --format='numbered line %.0f of first-1.' 200 | logger") // more than a new host begins with
+	f.write(file, good)
+	f.shell(push + withoutPrometheus)
+	f.expectLines(s, numberedLines(200, "first-1"), 0)
+
+	f.startNumbering()
+	expectRollbacks(s.badForProbe, push+withoutPrometheus)
+
+	f.startPrometheus("2s")
+	f.write(file, good)
+	f.shell(site + " -e picket_manifests=")
+	expectRollbacks(s.badForCheck, push)
 	f.expectAllNumbers(s)
 }
 
-var causePattern = regexp.MustCompile(`revision \d+ failed its check[^"\n]*`)
+var causePattern = regexp.MustCompile(`revision \d+ failed (its check|on)[^"\n]*`)
 
 // testDelivery deploys with picket apply, at first without Prometheus. No line may be lost afterwards.
 func (f *fleet) testDelivery(s shipper) {
-	const goodChanges, outage = 10, time.Minute
+	const goodChanges = 10
 	stopBackend := s.startBackend()
 	good := f.manifest(s)
 	f.shell(site + " -e picket_manifests= -e picket_prometheus_url=")
@@ -129,7 +156,7 @@ func (f *fleet) testDelivery(s shipper) {
 		m.Run("systemctl restart picketd")
 	}
 	stopBackend()
-	time.Sleep(outage)
+	time.Sleep(time.Minute)
 	s.startBackend()
 	f.expectAllNumbers(s)
 }
@@ -164,11 +191,16 @@ func (f *fleet) expectAllNumbers(s shipper) {
 	for _, m := range f.machines {
 		last, err := strconv.Atoi(strings.TrimSpace(m.Eventually("touch /run/stop && grep . /run/numbered")))
 		f.must(err)
-		for n := 1; n <= last; n++ {
-			lines = append(lines, fmt.Sprintf("numbered line %d of %s.", n, m.Name))
-		}
+		lines = append(lines, numberedLines(last, m.Name)...)
 	}
 	f.expectLines(s, lines, 0)
+}
+
+func numberedLines(count int, source string) (lines []string) {
+	for n := 1; n <= count; n++ {
+		lines = append(lines, fmt.Sprintf("numbered line %d of %s.", n, source))
+	}
+	return lines
 }
 
 // expectLines waits until the backend has all but maxLost of some numbered lines, and reports the duplicates.

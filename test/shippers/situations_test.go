@@ -3,6 +3,7 @@
 package shippers
 
 import (
+	"strings"
 	"time"
 )
 
@@ -15,6 +16,32 @@ var replacements = situation{"the pod is replaced while it reads", func(s *scene
 	for range 5 {
 		s.host.Run("(" + s.logging(1500) + ") && picket delete pods --all")
 		s.host.Eventually("picket wait --for=condition=Ready pods --all")
+	}
+}}
+
+// outage stops the backend. The pod stays ready at first, so that an update does not fail. picket status reports a long outage, which the
+// test simulates with the time of the probe's file. The container never restarts.
+var outage = situation{"the backend is down", func(s *scene) {
+	const containers = "picket get pods --output=jsonpath='{..containerID}'"
+	lastAccepted := func(ago time.Duration) {
+		stamp := time.Now().Add(-ago).UTC().Format("200601021504")
+		s.host.Run("picket exec ds/" + s.name + " -- sh -c 'TZ=UTC touch -t " + stamp + " " + s.acceptedFile + "'")
+	}
+	s.host.Eventually("picket wait --for=condition=Ready pods --all")
+	before := s.host.Run(containers)
+
+	s.stopBackend()
+	lastAccepted(10 * time.Minute)
+	s.logFor(45*time.Second, 5) // longer than three probes
+	s.host.Run("picket wait --for=condition=Ready --timeout=1s pods --all")
+
+	lastAccepted(20 * time.Minute)
+	s.t.Log(strings.TrimSpace(s.host.Eventually("picket status | grep 'accepts no '")))
+
+	s.stopBackend = s.startBackend()
+	s.host.Eventually("picket wait --for=condition=Ready pods --all")
+	if after := s.host.Run(containers); after != before {
+		s.t.Errorf("the containers have changed from %s to %s", before, after)
 	}
 }}
 

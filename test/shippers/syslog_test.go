@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"os"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -41,7 +40,7 @@ func syslog(f *fleet) shipper {
 	f.t.Helper()
 	const (
 		nothingRead = "syslogng_journal_open is 0"
-		notAccepted = "syslogng_connection_errors_total has grown"
+		notAccepted = "the server accepts no lines"
 	)
 	f.giveSyslogImages()
 	f.write("server.conf", syslogServer)
@@ -55,9 +54,12 @@ func syslog(f *fleet) shipper {
 		secret:       f.read("page/tls.yaml"),
 		startBackend: f.startSyslogServer,
 		received:     func() string { return f.read("received") },
-		bad: []badChange{
+		acceptedFile: "/counters/accepted",
+		badForProbe: []badChange{
 			{"a wrong certificate", encoded("prod/tls.crt"), encoded("stranger.crt"), notAccepted},
 			{"a wrong address", "port(6514)", "port(6515)", notAccepted},
+		},
+		badForCheck: []badChange{
 			{"a wrong path", "mountPath: /run/log,", "mountPath: /run/logs,", nothingRead},
 			{"a wrong journal mount", "{path: /run/log,", "{path: /run/lock,", nothingRead},
 		},
@@ -101,12 +103,10 @@ func (f *fleet) checkSyslogData(s shipper) {
 		f.expectReceived(s, `(?m)^`+m.Name+` shop a long line 0+$`)
 		f.expectReceived(s, `(?m)^`+m.Name+` shop the next line$`)
 		f.expectReceived(s, `(?m)^`+m.Name+` picketd `)
-		f.expectReceived(s, `(?m)^`+m.Name+` syslog-ng syslog-ng starting up`)
+		f.expectReceived(s, `(?m)^`+m.Name+` logs-syslog logs-syslog tests the server$`)
 	}
 	for _, own := range regexp.MustCompile(`(?m)^\S+ syslog-ng .*`).FindAllString(s.received(), -1) {
-		if !strings.Contains(own, "syslog-ng starting up") {
-			f.t.Errorf("the shipper sends its own log: %s", own)
-		}
+		f.t.Errorf("the shipper sends its own log: %s", own)
 	}
 	f.machines[0].Run("test ! -e /var/log/journal") // the journal would become persistent
 }
@@ -128,13 +128,12 @@ func TestSyslogShipperNoticesALateRejection(t *testing.T) {
 	onFleet(t, func(f *fleet) {
 		s := syslog(f)
 		s.startBackend()
-		f.startPrometheus("2s")
-		wrong := s.bad[0]
+		wrong := s.badForProbe[0]
 		manifest := f.replace(f.manifest(s), ", no-tlsv13", "")
-		f.shell(site + " -e picket_manifests=")
+		f.shell(site + " -e picket_manifests= -e picket_prometheus_url=")
 		before := f.containers()
 		out := f.withFile(f.replace(manifest, wrong.old, wrong.new), "! picket apply -f FILE --wait")
-		f.expect(out, "on host-01: "+wrong.cause) // no other counter precedes it
+		f.expect(out, wrong.cause)
 		f.expectOneChanged(wrong.name, before)
 	})
 }
@@ -150,9 +149,11 @@ func TestSyslogShipperFromThePage(t *testing.T) {
 		f.shell(site)
 		f.startNumbering()
 
-		wrong, before := s.bad[0], f.containers()
-		out := f.withFile(f.replace(good, wrong.old, wrong.new), "! picket apply -f FILE --wait")
-		f.expect(out, "failed its check", wrong.cause)
+		wrong := s.badForProbe[0]
+		before := f.containers()
+		bad := f.replace(f.replace(good, wrong.old, wrong.new), `progress-deadline: "60"`, `progress-deadline: "20"`)
+		out := f.withFile(bad, "! picket apply -f FILE --wait")
+		f.expect(out, wrong.cause)
 		f.expectOneChanged(wrong.name, before)
 		f.expectAllNumbers(s)
 		s.checkData()

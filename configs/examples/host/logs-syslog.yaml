@@ -19,12 +19,16 @@ data:
     # With flow control, the saved position passes only lines that were sent. So the journal is the buffer during an outage.
     log { source { systemd-journal(); }; destination(server); flags(flow-control); };
 
+    # The test lines of probe-server.sh prove the delivery on a quiet host, and with any filter.
+    log {
+      source { pipe("/counters/test" flags(no-parse) host-override("`NODE`") program-override("logs-syslog")); };
+      destination(server);
+    };
+
     # syslog-ng's own messages go to the pod's log. A named destination has a counter.
     destination connection_errors { pipe("/dev/stderr"); };
     log {
       source { internal(); };
-      # This line proves the delivery with any filter.
-      if (message("^syslog-ng starting up")) { rewrite { set("`NODE`" value("HOST")); }; destination(server); };
       if (message("connection (broken|closed|failed)")) { destination(connection_errors); }
       else { destination { pipe("/dev/stdout"); }; };
     };
@@ -43,6 +47,23 @@ data:
       $2 == "server#0" && $5 ~ /^(written|dropped|truncated_count)$/ { print "syslogng_" $5 "_total", $6; answered = 1 }
       $2 == "connection_errors" { print "syslogng_connection_errors_total", $6 }
       END { exit !answered }' >/counters/new && mv /counters/new /counters/syslog-ng.prom
+  # Syslog has no acknowledgments. So a new pod is ready once it has written a line to a connection that the server keeps open. A short
+  # outage must not fail an update, so the test is repeated only after 5 minutes, and the pod stays ready for 15.
+  probe-server.sh: |
+    accepted_within() { find /counters/accepted -mmin "-$1" 2>/dev/null | grep -q .; }
+    counter() { syslog-ng-ctl stats | awk -F ';' -v id="$1" -v type="$2" '$2 == id && $5 == type { print $6 }'; }
+    accepted_within 5 && exit
+
+    written=$(counter server#0 written)
+    errors=$(counter connection_errors processed)
+    [ "$(counter server#0 queued)" = 0 ] && echo "logs-syslog tests the server" >/counters/test
+    sleep 2 # for a server that closes the connection after the handshake
+    if [ "$(counter server#0 written)" -gt "$written" ] && [ "$(counter connection_errors processed)" = "$errors" ]; then
+      touch /counters/accepted
+    fi
+
+    accepted_within 15 && exit
+    echo "the server accepts no lines: check its address and the certificates"; exit 1
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -50,15 +71,14 @@ metadata:
   name: logs-syslog
   annotations:
     picket.io/protect: "true"
-    # Syslog has no acknowledgments. The best evidence of delivery is that lines were written to a connection that the server keeps open.
+    picket.io/progress-deadline: "120" # how long the canary may take to reach the server
+    # What the probe cannot prove. The first line skips this check while no door has prometheus.url.
     picket.io/wave-check: |
       # picket:optional
       label_replace(sum(up{pod="$(POD)"}) > bool 0,
         "picket_cause", "up is 0 (Prometheus cannot scrape port 9577)", "", "")
       or label_replace(sum(syslogng_journal_open{pod="$(POD)"}) > bool 0,
         "picket_cause", "syslogng_journal_open is 0 (the journal is not being read)", "", "")
-      or label_replace(sum(syslogng_written_total{pod="$(POD)"}) > bool 0,
-        "picket_cause", "syslogng_written_total is 0 (no line was sent)", "", "")
       or label_replace(sum(syslogng_connection_errors_total{pod="$(POD)"})
           <= bool (sum(syslogng_connection_errors_total{pod="$(POD)"} offset 5m) or vector(0)),
         "picket_cause", "syslogng_connection_errors_total has grown (the server is unreachable or rejects the host)", "", "")
@@ -78,7 +98,7 @@ spec:
           image: balabit/syslog-ng:4.12.0 # versions up to 4.8 lose a line whenever the server closes the connection
           command: [syslog-ng, --foreground, --no-caps, --cfgfile=/config/syslog-ng.conf, --pidfile=/var/lib/syslog-ng/syslog-ng.pid]
           env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
-          readinessProbe: {exec: {command: [sh, /config/probe.sh]}, timeoutSeconds: 5}
+          readinessProbe: {exec: {command: [sh, -c, sh /config/probe.sh && sh /config/probe-server.sh]}, timeoutSeconds: 10}
           resources: {limits: {memory: 128Mi}}
           # root owns the journal, and needs no capability to read it. The number of the group systemd-journal differs between hosts.
           securityContext: {runAsUser: 0, capabilities: {drop: [ALL]}, allowPrivilegeEscalation: false, readOnlyRootFilesystem: true}
