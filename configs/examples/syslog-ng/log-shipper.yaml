@@ -10,6 +10,7 @@ data:
     log {
       source { wildcard-file(base-dir("/var/log/app") filename-pattern("*.log") flags(no-parse)); };
       destination { network("10.0.0.1" port(5514) time-reopen(2) template("`FORMAT`\n")); };
+      flags(flow-control); # while the server is down, stop reading instead of dropping lines
     };
 ---
 apiVersion: apps/v1
