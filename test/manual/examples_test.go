@@ -73,3 +73,16 @@ func TestLogstashExample(t *testing.T) {
 		t.Error("Logstash has less than two minutes to stop")
 	}
 }
+
+// Without flow control, syslog-ng keeps 10,000 lines for a server that is down, and drops the rest.
+func TestSyslogShippersHaveFlowControl(t *testing.T) {
+	for _, name := range []string{"syslog-ng/log-shipper.yaml", "host/logs-syslog.yaml"} {
+		text, err := fs.ReadFile(repository, "configs/examples/"+name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(string(text), "flags(flow-control);") {
+			t.Errorf("%s lacks flags(flow-control)", name)
+		}
+	}
+}

@@ -188,7 +188,7 @@ func TestHostLogsPage(t *testing.T) {
 			t.Fatalf("the wrong password has passed:\n%s", out)
 		}
 		for line := range strings.Lines(f.printed("revision 2 failed")) {
-			f.expect(out, strings.TrimSpace(strings.TrimSuffix(line, "...\n")))
+			f.expect(out, strings.Trim(line, " .\n"))
 		}
 		f.shell(login + correct)
 		f.expectOneChanged("the wrong password", before)

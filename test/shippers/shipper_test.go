@@ -111,7 +111,7 @@ func (f *fleet) testBadChanges(s shipper) {
 
 	f.startPrometheus("2s")
 	f.write(file, good)
-	f.shell(site + " -e picket_manifests=")
+	f.shell(site)
 	expectRollbacks(s.badForCheck, push)
 	f.expectAllNumbers(s)
 }
