@@ -47,13 +47,12 @@ func TestLogstashExample(t *testing.T) {
 	if err := yaml.UnmarshalStrict([]byte(manifest), &daemonSet); err != nil {
 		t.Fatal(err)
 	}
-	pod := daemonSet.Spec.Template.Spec
-	container := pod.Containers[0]
+	container := daemonSet.Spec.Template.Spec.Containers[0]
 
 	for _, want := range []corev1.EnvVar{
 		{Name: "XPACK_MONITORING_ENABLED", Value: "false"}, // the image's logstash.yml names a server, which turns monitoring on
 		{Name: "ALLOW_SUPERUSER", Value: "true"},           // the default is false since version 9
-		{Name: "QUEUE_TYPE", Value: "persisted"},
+		{Name: "QUEUE_TYPE", Value: "persisted"},           // no grace period is long enough while the output is blocked
 		{Name: "PATH_QUEUE", Value: "/state/queue"},
 	} {
 		if !slices.Contains(container.Env, want) {
@@ -66,11 +65,6 @@ func TestLogstashExample(t *testing.T) {
 	probe := container.ReadinessProbe
 	if probe == nil || probe.HTTPGet == nil || probe.HTTPGet.Path != pipeline || probe.HTTPGet.Port.IntValue() != 9600 {
 		t.Errorf("the readiness probe is %v, want %s on port 9600", probe, pipeline)
-	}
-
-	grace := pod.TerminationGracePeriodSeconds
-	if grace == nil || *grace < 120 {
-		t.Error("Logstash has less than two minutes to stop")
 	}
 }
 

@@ -54,7 +54,6 @@ spec:
         - operator: Exists
       securityContext:
         runAsUser: 0 # only root can read the logs
-      terminationGracePeriodSeconds: 120 # to finish the batches in progress
       containers:
         - name: logstash
           image: logstash:8.19.4
@@ -65,7 +64,8 @@ spec:
             - {name: XPACK_MONITORING_ENABLED, value: "false"}
             # Version 9 does not start as root without it.
             - {name: ALLOW_SUPERUSER, value: "true"}
-            # The saved positions include the lines in the queue, so the queue must outlast the pod.
+            # The saved positions include the lines in the queue, and a blocked output keeps Logstash from stopping in time.
+            # So the queue must outlast a kill.
             - {name: QUEUE_TYPE, value: persisted}
             - {name: PATH_QUEUE, value: /state/queue}
             - {name: QUEUE_MAX_BYTES, value: 256mb}
