@@ -39,17 +39,40 @@ func TestRealDaemonsCollector(t *testing.T) {
 	manifest := strings.NewReplacer(
 		" path: /var/log/pods", " path: "+f.Dir,
 		" mountPath: /var/log/pods", " mountPath: /var/log/pods\n              subPathExpr: $(K8S_NODE_NAME)/logs/pods",
+		" path: /var/lib/otel-collector", " path: "+f.Dir,
+		" mountPath: /state", " mountPath: /state\n              subPathExpr: $(K8S_NODE_NAME)/otel-collector",
 	).Replace(f.example("otel-collector.yaml", collector))
 	f.Run(door, manifest+"---"+talker, "apply", "-f", "-")
 	f.awaitCollected(door)
 	f.awaitCollected(plain)
 	f.awaitHealthy(door, f.awaitRunningPod(door, "otel-collector"))
 
+	f.expectLineBetweenCollectors(door, manifest)
+
 	f.Must(door.Crash())
 	for _, app := range []string{"talker", "otel-collector"} {
 		f.replacePods(plain, app)
 		f.awaitCollected(plain)
 	}
+}
+
+// expectLineBetweenCollectors logs a line while no collector runs. The next collector must read it.
+func (f *realFleet) expectLineBetweenCollectors(door *lab.Host, manifest string) {
+	f.T.Helper()
+	const line = "a line between two collectors"
+	f.Run(door, "", "delete", "-n", "kube-system", "daemonset/otel-collector")
+	f.Until("no collector runs", func() bool {
+		pods, err := f.Try(door, "", "get", "pods", "-n", "kube-system", "-l", "app=otel-collector", "-o", "name")
+		return err == nil && !strings.Contains(pods, "otel-collector")
+	})
+	f.Run(door, "", "exec", f.awaitRunningPod(door, "talker").Name, "--", "sh", "-c", "echo "+line+" >/proc/1/fd/1")
+
+	f.Run(door, manifest, "apply", "-f", "-", "--wait")
+	collector := f.awaitRunningPod(door, "otel-collector")
+	f.Until("the collector has the line", func() bool {
+		log, err := f.Try(door, "", "logs", "-n", collector.Namespace, collector.Name)
+		return err == nil && strings.Contains(log, line)
+	})
 }
 
 // awaitCollected waits until the host's collector has printed a log record of the talker, and the metrics of it and of the host.

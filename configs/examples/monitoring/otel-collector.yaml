@@ -46,6 +46,7 @@ data:
         include: [/var/log/pods/*/*/*.log]
         exclude: [/var/log/pods/kube-system_otel-collector-*/*/*.log] # prevents a loop with the collector's own output
         start_at: end
+        storage: file_storage # a new pod continues where the old pod stopped
         include_file_path: true
         include_file_name: false
         retry_on_failure:
@@ -81,7 +82,11 @@ data:
     exporters:
       debug:
         verbosity: normal
+    extensions:
+      file_storage:
+        directory: /state
     service:
+      extensions: [file_storage]
       pipelines:
         logs:
           receivers: [filelog]
@@ -129,7 +134,7 @@ spec:
             limits:
               memory: 400Mi
           securityContext:
-            runAsUser: 10001
+            runAsUser: 0 # owns the directory of the state, but has no capabilities
             runAsGroup: 0 # only root and its group can read the log files
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -141,6 +146,8 @@ spec:
             - name: logs
               mountPath: /var/log/pods
               readOnly: true
+            - name: state
+              mountPath: /state
       volumes:
         - name: config
           configMap:
@@ -148,3 +155,7 @@ spec:
         - name: logs
           hostPath:
             path: /var/log/pods
+        - name: state
+          hostPath:
+            path: /var/lib/otel-collector
+            type: DirectoryOrCreate
