@@ -30,7 +30,7 @@ func TestInstallAndPush(t *testing.T) {
 	f.play("site", twoDoors, noSettling)
 	f.checkRoles()
 	allPodsPrint("Hello")
-	f.checkModes()
+	f.checkPaths()
 
 	const noKeys = "--extra-vars=picket_pki_dir=~/colleague"
 	f.failSite(`colleague\) has no CA`, noKeys)

@@ -50,8 +50,8 @@ const listPaths = `format='%M %u:%g %p\n'
 	find /etc/picket* /var/lib/picket* /run/picket* /var/cache/picket* /var/log/pods /var/log/containers \
 		-printf "$format" -type d ! -perm /077 -prune`
 
-// checkModes compares the paths of a door and a plain host with pathModes, while a pod with a named volume runs.
-func (f *fleet) checkModes() {
+// checkPaths compares the paths of a door and a plain host with pathModes, while a pod with a named volume runs.
+func (f *fleet) checkPaths() {
 	f.t.Helper()
 	door := f.machines[0]
 	plain := f.machines[2]
