@@ -16,7 +16,7 @@ OPTIONS = {
     "release": {"type": "str"},
     "package": {"type": "str"},
     "upgrade": {"type": "bool"},
-    "repository_files": {"type": "dict"},  # contents by their paths on the host
+    "repository_files": {"type": "dict"},  # content and is_private, by the paths on the host
     "certificate": {"type": "dict", "options": issuing.OPTIONS},  # absent if picketd maintains it
     "verifiers": {"type": "list", "elements": "str"},  # absent if the role does not manage them
     "timer_settings": {"type": "str"},  # empty if the host has no timer
@@ -65,7 +65,7 @@ def is_installed(options: Json) -> bool:
         return has_programs(host, Path(options["release"]))
     # Only the package manager knows whether a version or a URL is satisfied.
     any_version_fits = options["package"] == "picket" and not options["upgrade"]
-    states = {path: text_file(text, 0o644) for path, text in options["repository_files"].items()}
+    states = {path: text_file(file["content"], 0o600 if file["is_private"] else 0o644) for path, file in options["repository_files"].items()}
     return any_version_fits and bool(host["version"]) and has_files(host, states)
 
 

@@ -9,6 +9,8 @@ from pathlib import Path, PurePosixPath
 from typing import Dict, Set
 
 DIRECTORY = Path("/etc/picket/manifests.d")
+# Manifests can have Secrets, so only root may enter their directories.
+DIRECTORY_MODE = 0o700
 # A file is in a record before it is copied and until it is removed, so an interrupted run loses no entry.
 COPIED = Path("/etc/picket/manifests.ansible")
 # The files that were vaulted or rendered. A plan hides their values also when a plain file replaces them.
@@ -53,14 +55,17 @@ def read_record(path: Path) -> Set[str]:
 
 
 class State:
-    """The digests of the manifest files by their names, and the lines of each record."""
+    """The digests of the manifest files by their names, the lines of each record, and whether the directory is closed to other users."""
 
-    def __init__(self, digests: Dict[str, str], records: Dict[Path, Set[str]]) -> None:
-        self.digests, self.records = digests, records
+    def __init__(self, digests: Dict[str, str], records: Dict[Path, Set[str]], is_private: bool) -> None:
+        self.digests = digests
+        self.records = records
+        self.is_private = is_private
 
     def digest(self, salt: str) -> str:
         """With a secret salt, the result does not help to guess the content of a file."""
-        return digest(json.dumps([salt, self.digests, [sorted(self.records[path]) for path in RECORDS]], sort_keys=True).encode())
+        records = [sorted(self.records[path]) for path in RECORDS]
+        return digest(json.dumps([salt, self.digests, records, self.is_private], sort_keys=True).encode())
 
 
 def rendered_line(name: str, file_digest: str) -> str:
@@ -69,12 +74,26 @@ def rendered_line(name: str, file_digest: str) -> str:
 
 def wanted_state(digests: Dict[str, str], confidential: Set[str], rendered: Set[str]) -> State:
     lines = {rendered_line(name, digests[name]) for name in rendered}
-    return State(digests, {COPIED: set(digests), CONFIDENTIAL: confidential, RENDERED: lines})
+    return State(digests, {COPIED: set(digests), CONFIDENTIAL: confidential, RENDERED: lines}, is_private=True)
 
 
 def read_state() -> State:
-    names = list_files(DIRECTORY, follow_links=False) if DIRECTORY.exists() else set()
-    return State({name: private_digest(DIRECTORY / name) for name in names}, {path: read_record(path) for path in RECORDS})
+    records = {path: read_record(path) for path in RECORDS}
+    if not DIRECTORY.exists():
+        return State({}, records, is_private=True)
+
+    digests = {name: private_digest(DIRECTORY / name) for name in list_files(DIRECTORY, follow_links=False)}
+    return State(digests, records, is_private=stat.S_IMODE(DIRECTORY.stat().st_mode) == DIRECTORY_MODE)
+
+
+def make_directory(path: Path) -> None:
+    """Unlike with mkdir, the new parents of a manifest are private too."""
+    if path.is_dir():
+        return
+    make_directory(path.parent)
+
+    holds_manifests = path == DIRECTORY or DIRECTORY in path.parents
+    path.mkdir(mode=DIRECTORY_MODE if holds_manifests else 0o755, exist_ok=True)
 
 
 def write_record(path: Path, names: Set[str]) -> None:
@@ -87,7 +106,7 @@ def write_files(contents: Dict[Path, bytes]) -> None:
     staged: Dict[Path, str] = {}
     try:
         for path, content in contents.items():
-            path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+            make_directory(path.parent)
             descriptor, staged[path] = tempfile.mkstemp(prefix=TEMPORARY_PREFIX, dir=str(path.parent))
             with os.fdopen(descriptor, "wb") as file:
                 file.write(content)

@@ -6,6 +6,7 @@ short_description: Make the manifests of a door equal to a directory on the cont
 description:
   - Checks the manifests with C(picket check), prints what they will do to the fleet, and copies those that differ to
     C(/etc/picket/manifests.d). It removes the files that it has copied earlier and that are no longer in I(src).
+  - Only root can read the copies. The directory gets the mode 0700, and each file the mode 0600.
   - The plan lists the objects that change, the daemons that restart with their canaries and the expected duration, the objects that are
     pruned or left running, and the end of protection. With C(--diff), it has the diff of each object.
   - No output has a value of a Secret, of a vaulted file or of a template, except with I(diff_templates). The names of objects and fields
@@ -143,6 +144,9 @@ class Change:
         self.unmanaged = extra - self.removed
 
     def execute(self) -> None:
+        if not self.old.is_private:
+            DIRECTORY.chmod(directory.DIRECTORY_MODE)
+
         for path, lines in self.new.records.items():
             directory.write_record(path, lines | self.old.records[path])
         if self.copied or self.removed:
@@ -240,7 +244,7 @@ def synchronize(options: Json, check_mode: bool) -> Json:
 
     changes_files = bool(change.copied or change.removed)
     result: Json = {
-        "changed": changes_files or change.old.records != change.new.records,
+        "changed": changes_files or change.old.records != change.new.records or not change.old.is_private,
         "authority": authority,
         "copied": sorted(change.copied),
         "removed": sorted(change.removed),

@@ -24,7 +24,9 @@ argument_specs:
         description: Name of the package in a repository of the host, or path of a deb or rpm file on the controller. The file's name may contain C(*).
       picket_repository:
         type: str
-        description: URL of the C(dist) directory that C(make packages) writes. The role adds it to the host as an apt or dnf repository.
+        description:
+          - URL of the C(dist) directory that C(make packages) writes. The role adds it to the host as an apt or dnf repository.
+          - If the URL has a user or a password, only root can read that file.
       picket_repository_key:
         type: path
         description: File on the controller with the public key of C(picket_repository), in ASCII armor. Required unless the URL is https or file.

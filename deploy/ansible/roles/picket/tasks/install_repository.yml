@@ -1,11 +1,10 @@
 - name: Add picket_repository
   ansible.builtin.copy:
-    content: "{{ item.value }}"
-    dest: "{{ item.key }}"
-    mode: "0644"
-  loop: "{{ picket_repository_files | dict2items }}"
-  loop_control:
-    label: "{{ item.key }}"
+    content: "{{ picket_repository_files[item].content }}"
+    dest: "{{ item }}"
+    mode: "{{ '0600' if picket_repository_files[item].is_private else '0644' }}"
+  loop: "{{ picket_repository_files | list }}"
+  diff: false # the URL can have a password
   register: picket_source
 
 - name: Install the package from a repository with apt

@@ -30,9 +30,15 @@ picket_dnf_source: |
   repo_gpgcheck = {{ 1 if picket_repository_key else 0 }}
   gpgkey = {{ 'file://' ~ picket_key_path if picket_repository_key else '' }}
   metadata_expire = 60
+# Other users need the file to search for packages, so it is private only if the URL can have a password.
+picket_source_file:
+  content: "{{ picket_apt_source if picket_has_apt | bool else picket_dnf_source }}"
+  is_private: "{{ '@' in picket_repository }}"
+picket_key_file:
+  content: "{{ lookup('ansible.builtin.file', picket_repository_key | expanduser | realpath, rstrip=false) if picket_repository_key else '' }}"
+  is_private: false
 picket_repository_files: >-
-  {{ {picket_source_path: picket_apt_source if picket_has_apt | bool else picket_dnf_source}
-  | combine({picket_key_path: lookup('ansible.builtin.file', picket_repository_key | expanduser | realpath, rstrip=false)} if picket_repository_key else {})
+  {{ {picket_source_path: picket_source_file} | combine({picket_key_path: picket_key_file} if picket_repository_key else {})
   if picket_repository and picket_from == 'repository' else {} }}
 picket_from: "{{ 'programs' if picket_programs else 'file' if picket_package is search('[.](deb|rpm)$') else 'repository' }}"
 
