@@ -57,9 +57,12 @@ class Reader:
         if not is_encrypted(content):
             return Source(path, content, confidential=False)
         try:
-            return Source(path, self.action._loader._get_file_contents(str(path))[0], confidential=True)  # get_real_file would write it to disk
+            plaintext, _ = self.action._loader._get_file_contents(str(path))  # get_real_file would write it to disk
         except AnsibleError as error:
             raise PicketError(f"Cannot decrypt {path}: {error}. Pass its password, for example with --ask-vault-pass") from None
+
+        # Since ansible-core 2.19, the plaintext is a subclass of bytes with tags, which the YAML library refuses.
+        return Source(path, bytes(memoryview(plaintext)), confidential=True)
 
     def render_for_all_hosts(self, template: Source) -> Source:
         """Refuses a template whose objects depend on the name of the host. That needs no second door, but a second host."""
