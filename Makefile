@@ -258,17 +258,18 @@ endif
 
 # These are parts of ansible-test. They run side by side, because each of them often waits.
 .PHONY: playbook-test shipper-test
+# The lock keeps two parts from installing sops at the same time.
+PLAYBOOK_TEST = sops=$$(! command -v micromamba >/dev/null || flock scripts/conda scripts/conda sops) && PICKET_SOPS=$$sops \
+	$(GOTEST) -tags ansible -count 1 -timeout $(FLEET_TIMEOUT) -v ./test/ansible
 playbook-test:
-	sops=$$(! command -v micromamba >/dev/null || scripts/conda sops) && PICKET_SOPS=$$sops \
-		$(GOTEST) -tags ansible -count 1 -timeout $(FLEET_TIMEOUT) -v ./test/ansible
+	$(PLAYBOOK_TEST)
 shipper-test:
 	collector=$$(scripts/collector/build) && syslog=$$(scripts/syslog-ng-image) && PICKET_COLLECTOR=$$collector PICKET_SYSLOG_NG=$$syslog \
 		$(GOTEST) -tags ansible -count 1 -timeout $(FLEET_TIMEOUT) -parallel 2 -v ./test/shippers
 
-# ansible-newest-test runs the tests of the variables and the output with the newest ansible-core; with PICKET_SOAK=1 all tests.
+# ansible-newest-test is playbook-test with the newest ansible-core.
 ansible-newest-test:
-	playbook=$$(scripts/ansible-newest) && PICKET_ANSIBLE=$$playbook \
-		$(GOTEST) -tags ansible -count 1 -timeout $(FLEET_TIMEOUT) -v -run '$(if $(PICKET_SOAK),.,KeepsItsDoors|Variables|Output)' ./test/ansible
+	playbook=$$(scripts/ansible-newest) && export PICKET_ANSIBLE=$$playbook && $(PLAYBOOK_TEST)
 
 # race runs the tests of `go test ./...` with the race detector, which needs a C compiler. Random campaigns get fewer seeds, and Go's
 # cryptographic primitives are not instrumented: they would be four times slower. RACEFLAGS are further flags; with -run, they

@@ -3,7 +3,6 @@
 package ansible
 
 import (
-	"cmp"
 	"crypto/rand"
 	"fmt"
 	"os"
@@ -315,8 +314,12 @@ func (f *fleet) pki() string { return filepath.Join(f.dir, "prod/pki") }
 
 func (f *fleet) manifests() string { return filepath.Join(f.dir, "prod/manifests") }
 
-// ansiblePlaybook returns the program under test: that of PICKET_ANSIBLE, or the one in $PATH.
-func ansiblePlaybook() string { return cmp.Or(os.Getenv("PICKET_ANSIBLE"), "ansible-playbook") }
+// ansibleProgram returns a program of the Ansible under test: the one beside PICKET_ANSIBLE, or else the one in $PATH.
+func ansibleProgram(name string) string {
+	return filepath.Join(filepath.Dir(os.Getenv("PICKET_ANSIBLE")), name)
+}
+
+func ansiblePlaybook() string { return ansibleProgram("ansible-playbook") }
 
 // command returns a command of the controller. Ansible uses sudo although it logs in as root.
 func (f *fleet) command(name string, args ...string) *exec.Cmd {
@@ -331,7 +334,7 @@ func (f *fleet) command(name string, args ...string) *exec.Cmd {
 // shell runs a command line on the controller.
 func (f *fleet) shell(line string) string {
 	f.t.Helper()
-	out, err := f.command("sh", "-ec", strings.Replace(line, "ansible-playbook", ansiblePlaybook(), 1)).CombinedOutput()
+	out, err := f.command("sh", "-ec", ansibleCommand.ReplaceAllStringFunc(line, ansibleProgram)).CombinedOutput()
 	if err != nil {
 		f.t.Fatalf("%s: %v\n%s", line, err, out)
 	}
@@ -380,8 +383,9 @@ func (f *fleet) lint() {
 }
 
 var (
-	changedHost = regexp.MustCompile(`(?m)^host-\d+\S* .* changed=[1-9]`)
-	removedLine = regexp.MustCompile(`(?m)^-.*`) // of --diff
+	ansibleCommand = regexp.MustCompile(`ansible-(playbook|galaxy|vault|doc)`)
+	changedHost    = regexp.MustCompile(`(?m)^host-\d+\S* .* changed=[1-9]`)
+	removedLine    = regexp.MustCompile(`(?m)^-.*`) // of --diff
 )
 
 func (f *fleet) changed(out string) bool { return changedHost.MatchString(out) }

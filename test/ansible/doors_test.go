@@ -20,7 +20,7 @@ import (
 // answers here, so the certificates on the controller decide.
 func TestAFleetKeepsItsDoors(t *testing.T) {
 	dir := t.TempDir()
-	if out, err := exec.Command("ansible-galaxy", "collection", "install", "../../deploy/ansible", "-p", dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command(ansibleProgram("ansible-galaxy"), "collection", "install", "../../deploy/ansible", "-p", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for name, c := range map[string]struct {

@@ -35,7 +35,7 @@ picket:
     picket_config: {manifestsRecursive: true}
 `
 	templatedConfig = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: conf}\ndata: {MODE: good, SERVER: '{{ server }}'}\n"
-	maxQuietLines   = 80
+	maxQuietLines   = 78 // from the first play on. Before it, Ansible comments on the settings
 )
 
 // A team keeps its inventory, keys and manifests in one checkout, and has its own settings.
@@ -63,7 +63,8 @@ func TestHabitsOfATeam(t *testing.T) {
 
 	// From here on, only the hosts know their names, and that host-03 is no door.
 	f.write("repo/inventory.yml", strings.Replace(usualInventory, "picket_node:", "# picket_node:", 1)+"    picket_doors: [host-01.lan, host-02.lan]\n")
-	if out := f.play("site"); f.changed(out) || strings.Count(out, "\n") > maxQuietLines {
+	_, out, _ := strings.Cut(f.play("site"), "PLAY [")
+	if f.changed(out) || strings.Count(out, "\n") > maxQuietLines {
 		f.t.Errorf("a run without changes must change nothing, and print at most %d lines:\n%s", maxQuietLines, out)
 	}
 	f.checkFacts()

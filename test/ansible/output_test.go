@@ -66,10 +66,6 @@ func TestOutput(t *testing.T) {
 	f.write("prod/manifests/defaults.yaml", protection)
 	f.checkOwnPlaybook()
 	f.checkUpdates()
-	if os.Getenv("PICKET_ANSIBLE") != "" && !isThorough() {
-		t.Log("the other situations are tested with this ansible-core only with PICKET_SOAK=1")
-		return
-	}
 	f.checkHeldUpdate()
 	f.checkMarker()
 	f.checkFirstDeployments("protected")

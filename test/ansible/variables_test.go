@@ -44,7 +44,7 @@ type controller struct{ dir string }
 func newController(t *testing.T) controller {
 	t.Helper()
 	c := controller{t.TempDir()}
-	labtest.Exec(t, "ansible-galaxy", "collection", "install", "../../deploy/ansible", "-p", c.dir)
+	labtest.Exec(t, ansibleProgram("ansible-galaxy"), "collection", "install", "../../deploy/ansible", "-p", c.dir)
 	const inventory = `
 picket:
   vars: {picket_pki_dir: pki, ansible_ssh_executable: /bin/false}
