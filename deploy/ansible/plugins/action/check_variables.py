@@ -9,7 +9,7 @@ from ansible import context
 from ansible.plugins.action.validate_argument_spec import ActionModule as TypeCheck
 
 from ..module_utils.picket import Json, PicketError, shortlist
-from ..plugin_utils import shared
+from ..plugin_utils import shared, sources
 from ..plugin_utils.mentions import mentioned
 from ..plugin_utils.reporting import ReportingAction
 
@@ -30,8 +30,8 @@ def used_variables(directory: Path, manifests: str) -> List[str]:
 
 def unread_directories(variables: Json) -> Iterator[Path]:
     """Ansible reads variables beside the playbook that has the play. If that playbook is imported, it is in the collection."""
-    sources = [Path(source).absolute() for source in variables.get("ansible_inventory_sources", [])]
-    places = [Path(variables["playbook_dir"]), *(source if source.is_dir() else source.parent for source in sources)]
+    inventories = [Path(path).absolute() for path in sources.inventory_paths(variables)]
+    places = [Path(variables["playbook_dir"]), *(path if os.path.isdir(path) else path.parent for path in inventories)]
     playbooks = [Path(name) for name in context.CLIARGS.get("args") or [] if Path(name).is_file()]
     for name in ("group_vars", "host_vars"):
         read = {(place / name).resolve() for place in places}

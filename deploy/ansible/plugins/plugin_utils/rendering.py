@@ -30,7 +30,7 @@ class Reader:
 
     def names(self, root: Path, projects: List[str]) -> List[str]:
         """Returns the files of root that belong on the doors."""
-        others = [*self.variables.get("ansible_inventory_sources", []), *projects]
+        others = [*sources.inventory_paths(self.variables), *projects]
         try:
             return sources.select(root, [self.resolve(path) for path in others if path])
         except OSError as error:

@@ -1,6 +1,7 @@
 """Selects the files of the controller's manifests directory that the doors get."""
 
 import getpass
+import os
 import re
 import shutil
 import socket
@@ -19,6 +20,12 @@ MANIFEST = re.compile(rb"^(apiVersion|kind):", re.MULTILINE)
 
 def is_template(name: str) -> bool:
     return name.endswith(TEMPLATE_SUFFIX) and directory.is_manifest(name[: -len(TEMPLATE_SUFFIX)])
+
+
+def inventory_paths(variables: Json) -> List[str]:
+    """Leaves out lists of hosts such as "a,b,c,", by the same rule as Ansible. They can be longer than any path."""
+    given = [source for source in variables.get("ansible_inventory_sources", []) if source]
+    return [source for source in given if "," not in source or os.path.exists(source)]
 
 
 def holds_keys(path: Path) -> bool:
