@@ -133,7 +133,7 @@ func (f *fleet) checkTemplates() {
 	f.refuseOutput(out, "secret-of", "c2VjcmV0LW9m")
 
 	before := f.files()
-	const remedy = `configmap/default/conf .*picket\.io/from-node`
+	const remedy = `conf\.yaml\.j2 .*uses (inventory_hostname|server).*picket\.io/from-node`
 	f.shell("rm repo/login.yaml.j2")
 	f.failSite(remedy, onlyManifests, "--extra-vars=server={{inventory_hostname}}")
 	f.failSite(remedy, onlyManifests, "--extra-vars=server={{inventory_hostname}}", "--limit=host-01.lan")

@@ -33,7 +33,7 @@ spec:
       containers: [{name: web, image: "busybox:1", args: ["{{ level }}"], envFrom: [{configMapRef: {name: conf}}]}]
 `
 	levelConfig  = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: conf}\ndata: {LEVEL: '{{ level }}'}\n---\n"
-	levelDiffers = `Warning: .*web\.yaml\.j2: level differs between a, d and the group db, but %s has the value of d .*"Give each group its values"`
+	levelDiffers = `Warning: .*web\.yaml\.j2: level differs between a, d and the group db, but all hosts get the value of d\. .*"Give each group its values"`
 )
 
 func TestVariablesOfTemplates(t *testing.T) {
@@ -42,8 +42,8 @@ func TestVariablesOfTemplates(t *testing.T) {
 	using := func(expression string) string { return strings.Replace(levelDaemon, "{{ level }}", expression, 1) }
 	notOnDB := "      affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: " +
 		"[{matchExpressions: [{key: role, operator: NotIn, values: [db]}]}]}}}\n"
-	inDaemon := strings.Replace(levelDiffers, "%s", "daemonset/default/web", 1)
 	const taint = "all: {vars: {picket_group_taints: {db: ['dedicated=db:NoSchedule']}}}"
+	const fields = "all: {vars: {web: {user: www, port: 1}}, hosts: {a: {web: {user: www, port: 2}}}}"
 	const perGroup = "{% for tier, level in groups.picket | map('extract', hostvars) | picketd.picket.per_group('tier', 'level') %}"
 
 	for name, c := range map[string]struct {
@@ -51,18 +51,18 @@ func TestVariablesOfTemplates(t *testing.T) {
 		want                       string // a warning or an error; "" if there must be none
 		fails                      bool
 	}{
-		"a group differs":       {template: levelDaemon, want: inDaemon},
+		"a group differs":       {template: levelDaemon, want: levelDiffers},
 		"only a group has it":   {template: using("{{ only_db | default(0) }}"), want: "only_db differs between a, d and the group db"},
-		"through a variable":    {template: using("{{ flag }}"), inventory: "all: {vars: {flag: '{{ level }}'}}", want: inDaemon},
-		"through a file":        {template: using("{{ lookup('template', 'included.j2') }}"), want: inDaemon},
-		"through vars":          {template: using("{{ vars['level'] }}"), want: inDaemon},
+		"through a variable":    {template: using("{{ flag }}"), inventory: "all: {vars: {flag: '{{ level }}'}}", want: levelDiffers},
+		"through a file":        {template: using("{{ lookup('template', 'included.j2') }}"), want: levelDiffers},
+		"through vars":          {template: using("{{ vars['level'] }}"), want: levelDiffers},
 		"by its groups":         {template: using("{{ 'db' in group_names }}"), want: "group_names differs"},
 		"one host differs":      {template: using("{{ port }}"), inventory: "all: {vars: {port: 1}, hosts: {a: {port: 2}}}", want: "the group db, d and a,"},
-		"in a ConfigMap":        {template: levelConfig + using("x"), want: strings.Replace(levelDiffers, "%s", "configmap/default/conf", 1)},
-		"only the group runs":   {template: levelDaemon + "      nodeSelector: {role: db}\n", want: inDaemon},
-		"a label set by hand":   {template: levelDaemon + "      nodeSelector: {rack: r1}\n", want: inDaemon},
-		"null fields":           {template: levelDaemon + "      affinity: null\n      tolerations: ~\n", want: inDaemon},
-		"a tolerated taint":     {template: levelDaemon + "      tolerations: [{operator: Exists}]\n", inventory: taint, want: inDaemon},
+		"in a ConfigMap":        {template: levelConfig + using("x"), want: levelDiffers},
+		"only the group runs":   {template: levelDaemon + "      nodeSelector: {role: db}\n", want: levelDiffers},
+		"a label set by hand":   {template: levelDaemon + "      nodeSelector: {rack: r1}\n", want: levelDiffers},
+		"null fields":           {template: levelDaemon + "      affinity: null\n      tolerations: ~\n", want: levelDiffers},
+		"a tolerated taint":     {template: levelDaemon + "      tolerations: [{operator: Exists}]\n", inventory: taint, want: levelDiffers},
 		"a taint":               {template: levelDaemon, inventory: taint},
 		"an affinity":           {template: levelConfig + levelDaemon + notOnDB},
 		"in a comment":          {template: "# {{ level }}\n" + using("x")},
@@ -70,10 +70,22 @@ func TestVariablesOfTemplates(t *testing.T) {
 		"from the command line": {template: levelDaemon, flags: "-e level=warn"},
 		"only the door has it":  {template: using("{{ token }}"), inventory: "all: {hosts: {d: {token: x}}}"},
 		"unused variables": {
-			template:  "# {{ lookup('template', 'included.j2') }}\n" + using("x"),
+			template:  using("{{ lookup('template', 'included.j2', template_vars={'level': 'x'}) }}"),
 			inventory: `all: {hosts: {a: {run: "{{ lookup('pipe', 'touch evaluated') }}", key: !vault "$ANSIBLE_VAULT;1.1;AES256\n6162"}}}`,
 		},
-		"a random value": {template: "# {{ level }}\n" + using("{{ 999999999 | random }}")},
+		"in an included file":      {template: using("{% include 'included.j2' %}"), want: levelDiffers},
+		"through its own hostvars": {template: using("{{ hostvars[inventory_hostname].level }}"), want: levelDiffers},
+		"with other delimiters":    {template: "#jinja2:variable_start_string:'<<', variable_end_string:'>>'\n" + using("<< level >>{{ .Go }}"), want: levelDiffers},
+		"in a comment of a file":   {template: strings.Replace(levelConfig, "{LEVEL: '{{ level }}'}", "\n  conf: |\n    a\n    # {{ level }}", 1), want: levelDiffers},
+		"in a loop of its name":    {template: "{% for level in ['x'] %}" + using("{% include 'included.j2' %}") + "{% endfor %}"},
+		"set by the template":      {template: "{% set level = 'x' %}" + levelDaemon},
+		"a group of all hosts":     {template: using("{{ 'picket' in group_names }}{{ inventory_hostname in groups.picket }}")},
+		"the addresses of hosts":   {template: using("{% for host in groups.db %}{{ hostvars[host].inventory_hostname }}{% endfor %}")},
+		"the host in comments":     {template: "# {{ inventory_hostname }}\n" + using("x") + "      hostPID: true # {{ inventory_hostname }}\n"},
+		"a field that differs":     {template: using("{{ web.port }}"), inventory: fields, want: "web.port differs between"},
+		"an equal field":           {template: using("{{ web.user }}{{ web.get('user') }}"), inventory: fields},
+		"only the door sets it":    {template: using("{{ token | default('') }}x"), inventory: "all: {hosts: {d: {token: x}}}", want: "token differs between d and"},
+		"a random value":           {template: "# {{ level }}\n" + using("{{ 999999999 | random }}")},
 
 		"a group without a tier": {template: perGroup + levelConfig + "{% endfor %}", fails: true, want: "d has no variable tier"},
 		"a tier with two values": {
@@ -134,7 +146,7 @@ func TestVariablesOfTemplates(t *testing.T) {
 		f := newPlanner(t, programs, inventory, using("{{ lookup('template', 'login.j2') }}"))
 		f.write("login.j2", "{{ lookup('pipe', 'echo >>calls; echo secret') }}")
 		f.shell("ansible-playbook -i inventory.yml --check plan.yml")
-		if calls := strings.Count(f.shell("cat calls"), "\n"); calls > 3 {
+		if calls := strings.Count(f.shell("cat calls"), "\n"); calls != 1 {
 			t.Errorf("one template has asked the store %d times", calls)
 		}
 	})
@@ -145,6 +157,37 @@ func TestVariablesOfTemplates(t *testing.T) {
 		f := newPlanner(t, programs, oneHost, using("{{ inventory_hostname }}"))
 		f.matchOutput(f.shell("ansible-playbook -i inventory.yml --check plan.yml"), "Warning: .*depends on the host that renders")
 	})
+}
+
+// A lookup can have effects, so a template runs once, with the values of the door.
+func TestLookupsGetNoValuesOfOtherHosts(t *testing.T) {
+	t.Parallel()
+	programs := labtest.Programs(t)
+	const ownLookups = `all: {vars: {own: x}, hosts: {a: {own: "{{ lookup('password', 'passwords/of-a') }}"}}}`
+
+	for name, c := range map[string]struct {
+		expression, absentDoor string
+		want                   string // in the output
+		passwords              string // the files that the run creates
+	}{
+		"a group differs":        {expression: "lookup('password', 'passwords/' ~ level)", want: "Warning: .*level differs", passwords: "info\n"},
+		"a host has a lookup":    {expression: "own", want: "Warning: .*own differs"},
+		"the name of the host":   {expression: "lookup('password', 'passwords/' ~ inventory_hostname)", want: "depends on the host that renders"},
+		"an absent door differs": {expression: "lookup('password', 'passwords/' ~ level)", absentDoor: "db1", want: "differs between the doors d and db1"},
+		"a door has a lookup":    {expression: "own", absentDoor: "a", want: "differs between the doors d and a"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newPlanner(t, programs, groupedInventory+"\n"+ownLookups, strings.Replace(levelConfig, "level", c.expression, 1))
+			f.write("plan.yml", strings.Replace(planOnDoor, "src:", "known: {absent_doors: ["+c.absentDoor+"]}, src:", 1))
+			f.shell("mkdir passwords")
+
+			f.matchOutput(f.shell("ansible-playbook -i inventory.yml --check plan.yml || true"), c.want)
+			if got := f.shell("ls passwords"); got != c.passwords {
+				t.Errorf("the run has created the passwords %q, want %q", got, c.passwords)
+			}
+		})
+	}
 }
 
 // newPlanner returns a controller without machines, which has one template.

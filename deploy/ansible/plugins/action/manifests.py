@@ -118,7 +118,7 @@ class ActionModule(ReportingAction):
         if contents and not self._task.loop:
             agreement.compare_with_first_door(scope, task_vars["inventory_hostname"], contents)
         if options["plan"] and shared.is_first(["variables", options["src"], delivery.state_digest()]):
-            delivery.warnings += Comparison(reader, list(delivery.manifests().values())).warnings()
+            delivery.warnings += Comparison(reader.host_values, list(delivery.manifests().values())).warnings()
 
         if "missing" in result:
             result = self.call_silently({**arguments, "payload": delivery.payload(result["missing"], task_vars)}, task_vars)

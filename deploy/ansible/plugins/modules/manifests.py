@@ -11,8 +11,9 @@ description:
     pruned or left running, and the end of protection. With C(--diff), it has the diff of each object.
   - No output has a value of a Secret, of a vaulted file or of a template, except with I(diff_templates). The names of objects and fields
     are shown.
-  - All doors must get the same objects. The task fails before the copy if a template depends on the host, unless that is the only host.
+  - All doors must get the same objects. The task fails before the copy if a template uses the name of the host, unless that is the only host.
   - The task warns if a variable of a template differs between the hosts of the group C(picket). See the filter C(picketd.picket.per_group).
+  - A file that has only the ConfigMap C(kube-system/picket-defaults) takes effect before the other files.
   - The history of the fleet names the controller's user and, if I(src) is in a Git checkout, the commit.
   - The module deletes no object, and waits for no rollout. See M(picketd.picket.prune) and M(picketd.picket.wait).
 author: The picket authors

@@ -1,7 +1,7 @@
 """Checks that all doors get the same objects. The fleet has one version of each object, whichever door has written it last."""
 
 import json
-from typing import Dict, List, Optional, Set
+from typing import Dict, List, Optional
 
 import yaml
 
@@ -12,9 +12,6 @@ from . import shared
 HOW_TO = 'See "Give each group its values" in the manual\'s page on Ansible'
 PER_HOST = "For values that differ between hosts, use the annotation picket.io/from-node, or overrides"
 REMEDY = f"All hosts would get the version of one door. {PER_HOST}. {HOW_TO}. No manifest was copied"
-# The variables and facts that tell hosts apart.
-HOST_VARIABLES = ("inventory_hostname", "inventory_hostname_short", "ansible_host", "picket_node", "picket_address")
-HOST_FACTS = ("hostname", "nodename", "fqdn", "machine_id")
 
 
 def fleet_hosts(variables: Json) -> List[str]:
@@ -32,7 +29,7 @@ def objects_of(content: bytes) -> Dict[str, Json]:
     for document in documents:
         for item in document.get("items", [document]) if isinstance(document, dict) else []:
             metadata = item.get("metadata") if isinstance(item, dict) else None
-            if not isinstance(metadata, dict):  # a template that was rendered for another host can be invalid
+            if not isinstance(metadata, dict):
                 continue
             name = object_name({"kind": item.get("kind", ""), "name": metadata.get("name"), "namespace": metadata.get("namespace", "default")})
             objects[name] = item
@@ -46,27 +43,6 @@ def object_digests(content: bytes) -> Dict[str, str]:
 
 def differing_object(ours: Dict[str, str], theirs: Dict[str, str]) -> Optional[str]:
     return next((name for name in sorted(ours) if theirs.get(name, ours[name]) != ours[name]), None)
-
-
-def own_variables(variables: Json, other: str, words: Set[str]) -> Json:
-    """Returns the values that the inventory has for another host, of the variables that no play overrides."""
-    ours, theirs = (variables["hostvars"][host] for host in (variables["inventory_hostname"], other))
-    plain = [word for word in words if isinstance(variables.get(word), (str, int, list, dict)) and word in theirs]
-    return {word: theirs[word] for word in plain if word in ours and ours[word] == variables[word] != theirs[word]}
-
-
-def as_another_host(variables: Json, doors: List[str], words: Set[str]) -> Json:
-    """Returns the variables as another door has them. Without one, only the name of the host changes."""
-    others = (host for host in [*doors, *variables["groups"]["all"]] if host != variables["inventory_hostname"])
-    other = next(others, "another-host")
-    facts = dict.fromkeys(HOST_FACTS, other)
-    return {
-        **variables,
-        **(own_variables(variables, other, words) if other in doors else {}),
-        **dict.fromkeys(HOST_VARIABLES, other),
-        **{"ansible_" + name: value for name, value in facts.items()},
-        "ansible_facts": {**variables.get("ansible_facts", {}), **facts},
-    }
 
 
 def compare_with_first_door(scope: object, host: str, contents: Dict[str, bytes]) -> None:

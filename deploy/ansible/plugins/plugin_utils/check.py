@@ -8,6 +8,7 @@ from ..module_utils.directory import digest
 from ..module_utils.picket import Json, PicketError
 from . import shared
 from .controller import run_on_controller
+from .usage import Use
 
 # Keeps a command line below the limit of the operating system.
 FILES_PER_COMMAND = 500
@@ -20,8 +21,8 @@ class Source(NamedTuple):
     path: Path
     content: bytes
     confidential: bool
-    is_rendered: bool = False
     from_open_template: bool = False  # it is confidential only because a variable could be a password
+    uses: Sequence[Use] = ()  # the variables that its template reads
 
 
 def run_check(command: str, paths: Sequence[str], stdin: bytes = b"") -> List[Json]:

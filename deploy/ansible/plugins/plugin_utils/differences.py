@@ -1,31 +1,31 @@
-"""Warns about the variables of a template that differ between the hosts which its objects reach. It connects to no host."""
+"""Compares the variables that a template reads between the hosts. It renders nothing, and connects to no host."""
 
 import json
 import re
 from functools import cached_property
-from typing import Dict, Iterator, List, Set, Tuple
+from typing import Dict, Iterator, List, Optional, Sequence
 
 from ansible.errors import AnsibleError
 
 from ..module_utils.picket import Json, PicketError, shortlist
 from . import agreement
 from .check import Source
-from .mentions import INDIRECTIONS, mentioned, texts_in
 from .placement import Placement, mapping_at
-from .rendering import Reader
+from .usage import ABSENT, Use
 
-# A template is rendered with at most this many other values of a variable, to see whether the variable affects an object.
-MAX_PROBES = 5
-# These are the same for all hosts, or no template may depend on them.
-NOT_COMPARED = {"groups", "omit", *agreement.HOST_VARIABLES}
-ABSENT = object()
-
-HostValue = Tuple[str, str]  # the names of a variable and of the host whose value is meant
+# These variables and facts tell hosts apart.
+HOST_VARIABLES = ("inventory_hostname", "inventory_hostname_short", "ansible_host", "picket_node", "picket_address")
+HOST_FACTS = ("hostname", "nodename", "fqdn", "machine_id")
 
 
-def is_same(a: object, b: object) -> bool:
+def identifies_host(use: Use) -> bool:
+    is_fact = any(use.name == "ansible_" + fact or use.keys[:2] == ("ansible_facts", fact) for fact in HOST_FACTS)
+    return is_fact or use.name in HOST_VARIABLES
+
+
+def differs(a: object, b: object) -> bool:
     try:
-        return a is b or a == b  # a comparison decrypts a vaulted value
+        return a is not b and a != b  # a comparison decrypts a vaulted value
     except AnsibleError:  # this run lacks its password
         return False
 
@@ -46,131 +46,107 @@ def describe(hosts: List[str], among: List[str], groups: Dict[str, List[str]]) -
     return shortlist(parts + sorted(rest))
 
 
-class Comparison:
-    """Compares the variables of the door that has rendered the templates with those of the other hosts."""
+class HostValues:
+    """The variables of the inventory's hosts, in comparison with those of the door that renders the templates."""
 
-    def __init__(self, reader: Reader, manifests: List[Source]) -> None:
-        self.reader, self.manifests = reader, manifests
-        self.variables = reader.variables
-        self.door = self.variables["inventory_hostname"]
-        self.unreadable: List[str] = []
+    def __init__(self, variables: Json) -> None:
+        self.variables = variables
+        self.door = variables["inventory_hostname"]
+        self.by_host: Dict[str, Optional[Json]] = {}
 
-    @cached_property
-    def inventory(self) -> Dict[str, Json]:
-        """The variables of each host. They are not rendered, because that would run their lookups."""
-        inventory = {}
-        for host in sorted({self.door, *agreement.fleet_hosts(self.variables)}):
+    def of(self, host: str) -> Optional[Json]:
+        """Returns None if this run cannot read the variables. They are not rendered, because that would run their lookups."""
+        if host not in self.by_host:
             try:
-                inventory[host] = self.variables["hostvars"].raw_get(host)
+                self.by_host[host] = self.variables["hostvars"].raw_get(host)
             except AnsibleError:  # a file of another team is vaulted
-                self.unreadable.append(host)
-        return inventory
+                self.by_host[host] = None
+        return self.by_host[host]
+
+    def is_missing(self, use: Use, host: str) -> bool:
+        return use.value_in(self.of(host) or {}) is ABSENT
+
+    def differing_hosts(self, use: Use, hosts: Sequence[str]) -> List[str]:
+        ours = use.value_in(self.of(self.door) or {})
+        is_overridden_by_play = ours is not ABSENT and differs(ours, use.value_in(self.variables))
+        if is_overridden_by_play:
+            return []
+
+        # Without a default, only the doors need a variable. A host may also have no facts in this run.
+        counts_absence = use.has_default and not use.name.startswith("ansible_")
+        comparable = [host for host in hosts if self.of(host) is not None and (counts_absence or not self.is_missing(use, host))]
+        return [host for host in comparable if differs(ours, use.value_in(self.of(host) or {}))]
+
+
+def check_before_rendering(template: Source, values: HostValues, absent_doors: Sequence[str]) -> List[str]:
+    """Refuses a template that gives each door other objects, and returns warnings. The doors of a run compare their objects instead."""
+    for use in template.uses:
+        if identifies_host(use):
+            problem = f"{template.path} depends on the host that renders the template, because it uses {use}"
+            if len(agreement.fleet_hosts(values.variables)) > 1:
+                raise PicketError(f"{problem}. {agreement.REMEDY}")
+            return [f"{problem}. That is refused as soon as the fleet has a second host. {agreement.PER_HOST}"]
+
+    for use in template.uses if absent_doors else ():
+        doors = [door for door in values.differing_hosts(use, absent_doors) if not values.is_missing(use, door)]
+        if doors and not values.is_missing(use, values.door):
+            raise PicketError(f"{template.path} uses {use}, which differs between the doors {values.door} and {doors[0]}. {agreement.REMEDY}")
+    return []
+
+
+class Comparison:
+    """Warns about the variables of a template that differ between the hosts which its objects reach."""
+
+    def __init__(self, values: HostValues, manifests: List[Source]) -> None:
+        self.values = values
+        self.variables = values.variables
+        self.manifests = manifests
 
     @cached_property
     def hosts(self) -> List[str]:
-        return [host for host in agreement.fleet_hosts(self.variables) if host in self.inventory]
+        return [host for host in agreement.fleet_hosts(self.variables) if self.values.of(host) is not None]
 
     @cached_property
     def placement(self) -> Placement:
         return Placement(self.variables, self.hosts)
 
     @cached_property
-    def objects(self) -> Dict[str, Json]:
-        return {name: item for source in self.manifests for name, item in agreement.objects_of(source.content).items()}
+    def workloads(self) -> List[Json]:
+        return [item for source in self.manifests for item in agreement.objects_of(source.content).values() if pod_spec(item)]
 
     def warnings(self) -> Iterator[str]:
-        for source in self.manifests:
-            for name in sorted(self.variables_of(source)) if source.is_rendered else []:
-                yield from self.compare(source, name)
-        if self.unreadable:
-            yield f"The variables of the templates are not compared with those of {shortlist(self.unreadable)}, which this run cannot read"
-
-    def variables_of(self, source: Source) -> Set[str]:
-        """A template that includes other text may use any variable of the user."""
-        words = mentioned([self.reader.read(source.path).content.decode(errors="replace")], self.variables)
-        defined = {name for variables in self.inventory.values() for name in variables} - NOT_COMPARED
-        if words.isdisjoint(INDIRECTIONS):
-            return defined & words
-        others = [name for name in sorted(defined - words) if not name.startswith(("ansible_", "picket_"))]
-        differing = {name: self.differing_hosts(name) for name in others}
-        return (defined & words).union(self.used_among(source, [(name, hosts[0]) for name, hosts in differing.items() if hosts]))
-
-    def used_among(self, source: Source, values: List[HostValue]) -> List[str]:
-        """Tries many variables at once, because each rendering runs the template's lookups, and a cloud's inventory has dozens."""
-        if not values:
-            return []
-        try:
-            if not self.changed_objects(source, values):
-                return []
-        except (AnsibleError, PicketError):
-            pass  # one of the values is used
-        if len(values) == 1:
-            return [values[0][0]]
-        half = len(values) // 2
-        return self.used_among(source, values[:half]) + self.used_among(source, values[half:])
-
-    def differing_hosts(self, name: str) -> List[str]:
-        ours = self.inventory[self.door].get(name, ABSENT)
-        if ours is not ABSENT and not is_same(ours, self.variables.get(name)):  # the play overrides it
-            return []
-        hosts = [host for host in self.hosts if not is_same(ours, self.inventory[host].get(name, ABSENT))]
-        if name.startswith("ansible_"):  # a host may have no facts in this run
-            return [host for host in hosts if self.inventory[host].get(name)]
-        return hosts
-
-    def compare(self, source: Source, name: str) -> Iterator[str]:
-        differing = self.differing_hosts(name)
-        for changed in self.affected_objects(source, name, differing):
-            reached = self.reached_by(changed, differing)
-            if not reached:
-                continue
-            groups = self.variables["groups"]
-            ours = describe(sorted(set(self.hosts) - set(differing)), self.hosts, groups) or self.door
-            theirs = describe(reached, self.hosts, groups)
-            effect = f"{changed} has the value of {self.door} on all hosts"
-            yield f"{source.path}: {name} differs between {ours} and {theirs}, but {effect}. {agreement.HOW_TO}"
+        templates = [source for source in self.manifests if source.uses]
+        if not templates:
             return
 
-    def affected_objects(self, source: Source, name: str, hosts: List[str]) -> Iterator[str]:
-        """Returns the objects that change with the value of one of these hosts."""
-        probed: List[object] = []
-        for host in hosts:
-            value = self.inventory[host].get(name, ABSENT)
-            if len(probed) == MAX_PROBES or any(is_same(value, other) for other in probed):
-                continue
-            probed.append(value)
-            try:
-                yield from self.changed_objects(source, [(name, host)])
-            except (AnsibleError, PicketError):  # only the doors have a value
-                continue
+        for template in templates:
+            yield from dict.fromkeys(filter(None, (self.compare(template, use) for use in template.uses)))
 
-    def with_values(self, values: List[HostValue]) -> Json:
-        """Returns the door's variables with the values of other hosts, and with what these values need and the door lacks."""
-        replaced = {name for name, _ in values}
-        variables = {key: value for key, value in self.variables.items() if key not in replaced}
-        for name, host in values:
-            theirs = self.inventory[host]
-            for key in {name, *mentioned(texts_in(theirs.get(name)), theirs)}.intersection(theirs):
-                variables.setdefault(key, theirs[key])
-        return {**variables, "vars": variables}
+        unreadable = sorted(set(agreement.fleet_hosts(self.variables)) - set(self.hosts))
+        if unreadable:
+            yield f"The variables of the templates are not compared with those of {shortlist(unreadable)}, which this run cannot read"
 
-    def changed_objects(self, source: Source, values: List[HostValue]) -> List[str]:
-        theirs = agreement.object_digests(self.reader.render_with(source, self.with_values(values)))
-        ours = agreement.object_digests(source.content)
-        changed = [item for item in sorted({*ours, *theirs}) if ours.get(item) != theirs.get(item)]
-        if not changed:
-            return []
-        again = agreement.object_digests(self.reader.render(source, self.variables))
-        return [item for item in changed if again.get(item) == ours.get(item)]  # the other objects have a random value
+    def compare(self, template: Source, use: Use) -> Optional[str]:
+        differing = self.values.differing_hosts(use, self.hosts)
+        reached = self.reached_by(template, differing) if differing else []
+        if not reached:
+            return None
 
-    def reached_by(self, name: str, hosts: List[str]) -> List[str]:
-        """Returns those of the hosts that may get an object. Any object but a workload reaches the hosts of the workloads that name it."""
-        item = self.objects.get(name, {})
-        users = [item] if pod_spec(item) else self.workloads_naming(name.rpartition("/")[2])
+        door = self.values.door
+        groups = self.variables["groups"]
+        ours = describe(sorted(set(self.hosts) - set(differing)), self.hosts, groups) or door
+        theirs = describe(reached, self.hosts, groups)
+        return f"{template.path}: {use} differs between {ours} and {theirs}, but all hosts get the value of {door}. {agreement.HOW_TO}"
+
+    def reached_by(self, template: Source, hosts: List[str]) -> List[str]:
+        """Returns those of the hosts that may run a workload of the template, or a workload that names one of its other objects."""
+        users: List[Json] = []
+        for name, item in agreement.objects_of(template.content).items():
+            users += [item] if pod_spec(item) else self.workloads_naming(name.rpartition("/")[2])
         if not users:
             return hosts
         return [host for host in hosts if any(self.placement.may_run(pod_spec(user), host) for user in users)]
 
     def workloads_naming(self, name: str) -> List[Json]:
         mention = re.compile(rf"(?<![\w.-]){re.escape(name)}(?![\w.-])")
-        return [item for item in self.objects.values() if pod_spec(item) and mention.search(json.dumps(item["spec"]))]
+        return [item for item in self.workloads if mention.search(json.dumps(item["spec"]))]

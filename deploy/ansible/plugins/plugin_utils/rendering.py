@@ -9,9 +9,10 @@ from ansible.parsing.vault import is_encrypted
 from ansible.release import __version__ as ansible_version
 
 from ..module_utils.picket import Json, PicketError
-from . import agreement, sources
+from . import sources
 from .check import Source
-from .mentions import mentioned
+from .differences import HostValues, check_before_rendering
+from .usage import Usage, Use
 
 # Before ansible-core 2.19, the template lookup turns JSON into data. Later versions deprecate the option that prevents it.
 RENDER_AS_TEXT = {"convert_data": False} if tuple(map(int, ansible_version.split(".")[:2])) < (2, 19) else {}
@@ -23,6 +24,7 @@ class Reader:
     def __init__(self, action: Any, variables: Json, absent_doors: Sequence[str] = ()) -> None:
         """absent_doors are the fleet's doors that do not run the task."""
         self.action, self.variables, self.absent_doors = action, variables, list(absent_doors)
+        self.host_values = HostValues(variables)
         self.warnings: List[str] = []
 
     def resolve(self, path: str) -> Path:
@@ -65,49 +67,35 @@ class Reader:
         return Source(path, bytes(memoryview(plaintext)), confidential=True)
 
     def render_for_all_hosts(self, template: Source) -> Source:
-        """Refuses a template whose objects depend on the name of the host. That needs no second door, but a second host."""
-        content = self.render(template, self.variables)
-        name = self.object_of_this_host(template, content)
-        if name:
-            problem = f"In {template.path}, {name} depends on the host that renders the template"
-            if len(agreement.fleet_hosts(self.variables)) > 1:
-                raise PicketError(f"{problem}. {agreement.REMEDY}")
-            self.warnings.append(f"{problem}, which is refused as soon as the fleet has a second host. {agreement.PER_HOST}")
-        return Source(template.path, content, confidential=True, is_rendered=True, from_open_template=not template.confidential)
+        """Renders a template only with the variables of this host, because its lookups can have effects, such as creating a password."""
+        uses = self.uses_of(template)
+        self.warnings += check_before_rendering(template._replace(uses=uses), self.host_values, self.absent_doors)
 
-    def object_of_this_host(self, template: Source, content: bytes) -> str:
-        words = mentioned([template.content.decode(errors="replace")], self.variables)
-        names_host = any(word.endswith(agreement.HOST_VARIABLES + agreement.HOST_FACTS) for word in words)
-        if not names_host and not self.absent_doors:
-            return ""
+        content = self.render(template)
+        return Source(template.path, content, confidential=True, from_open_template=not template.confidential, uses=uses)
+
+    def uses_of(self, template: Source) -> List[Use]:
+        usage = Usage(self.variables, lambda name: self.read_included(name, template.path.parent))
+        usage.add_text(template.content.decode(errors="replace"))
+        return sorted(usage.uses)
+
+    def read_included(self, name: str, beside: Path) -> str:
+        """Returns "" for a file that cannot be read. Ansible reports that if the template needs the file."""
+        search_path = [str(beside), *self.variables.get("ansible_search_path", [])]
         try:
-            for_another_host = self.render(template, agreement.as_another_host(self.variables, self.absent_doors, words))
-        except (AnsibleError, PicketError):  # the other host lacks a variable
+            path = self.action._loader.path_dwim_relative_stack(search_path, "templates", name)
+            return self.read(Path(path)).content.decode(errors="replace")
+        except (AnsibleError, OSError, PicketError):
             return ""
-        ours = agreement.object_digests(content)
-        name = agreement.differing_object(ours, agreement.object_digests(for_another_host))
-        if name is None:
-            return ""
-        is_random = agreement.object_digests(self.render(template, self.variables)).get(name) != ours[name]
-        return "" if is_random else name
 
     def lookup(self, path: Path, variables: Json) -> Any:
         action = self.action
         plugin = action._shared_loader_obj.lookup_loader.get("ansible.builtin.template", loader=action._loader, templar=action._templar)
         return plugin.run([str(path)], variables=variables, **RENDER_AS_TEXT)[0]
 
-    def render_with(self, template: Source, variables: Json) -> bytes:
-        """Unlike with render, the variables also apply to the template's own lookups in every release of Ansible."""
-        templar = self.action._templar
-        own, templar.available_variables = templar.available_variables, variables
+    def render(self, template: Source) -> bytes:
         try:
-            return self.render(template, variables)
-        finally:
-            templar.available_variables = own
-
-    def render(self, template: Source, variables: Json) -> bytes:
-        try:
-            text = self.lookup(template.path, variables)
+            text = self.lookup(template.path, self.variables)
         except Exception as error:  # a filter can raise any error, whose text may quote the template
             detail = ". Correct it with: ansible-vault edit" if template.confidential else f": {error}"
             raise PicketError(f"{template.path} has a Jinja error{detail}") from None
