@@ -30,6 +30,8 @@ type request struct {
 	After  []file `json:"after"`
 	// Prune is set if `picket prune` follows the change.
 	Prune bool `json:"prune"`
+	// Protect is set if `picket protect` precedes the change.
+	Protect bool `json:"protect"`
 	// Hosts are those that the run adds to the fleet, or whose configuration it changes.
 	Hosts []host `json:"hosts"`
 }
@@ -65,7 +67,7 @@ func NewPlanCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			if err != nil {
 				return err
 			}
-			c := change{before: definitionsOf(r.Before), after: definitionsOf(r.After), prunes: r.Prune, hosts: hosts}
+			c := change{before: definitionsOf(r.Before), after: definitionsOf(r.After), prunes: r.Prune, protects: r.Protect, hosts: hosts}
 			state, err := fetchFleet(cmd.Context(), f, c)
 			if err != nil {
 				return err

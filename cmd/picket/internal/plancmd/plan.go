@@ -78,6 +78,7 @@ func definitionsOf(files []file) map[manifest.Ref]definition {
 type change struct {
 	before, after map[manifest.Ref]definition
 	prunes        bool
+	protects      bool
 	hosts         map[string]hostConfig // by name
 }
 
@@ -132,6 +133,9 @@ func newPlan(c change, f *fleet) (plan, error) {
 		}
 	}
 	p.addRemovals(removed)
+	if c.protects {
+		p.protectFleet()
+	}
 	p.addRollouts()
 	return plan{p.steps}, nil
 }

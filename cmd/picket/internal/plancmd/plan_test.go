@@ -32,7 +32,11 @@ spec:
 // planOf returns the plan for a fleet of the hosts a, b and c, which has applied the file before.
 func planOf(t *testing.T, before, after file, prunes bool) plan {
 	t.Helper()
-	c := change{before: definitionsOf([]file{before}), after: definitionsOf([]file{after}), prunes: prunes}
+	return planOfChange(t, change{before: definitionsOf([]file{before}), after: definitionsOf([]file{after}), prunes: prunes})
+}
+
+func planOfChange(t *testing.T, c change) plan {
+	t.Helper()
 	f := &fleet{objects: map[manifest.Ref]manifest.Object{}}
 	for _, name := range []string{"a", "b", "c"} {
 		f.nodes = append(f.nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"host": name}}})
@@ -48,6 +52,29 @@ func planOf(t *testing.T, before, after file, prunes bool) plan {
 		t.Fatal(err)
 	}
 	return p
+}
+
+func TestProtectionBeforeTheChange(t *testing.T) {
+	unprotected := strings.Replace(protected, "'true'", "'false'", 1)
+	red := strings.Replace(conf, "green", "red", 1)
+
+	for name, c := range map[string]struct{ before, after, want string }{
+		"no defaults":              {web + conf, web + red, "Change Protect Restart"},
+		"a protected fleet":        {web + conf + protected, web + red + protected, "Change Restart"},
+		"an unchanged file":        {web + conf + unprotected, web + red + unprotected, "Change Protect Restart"},
+		"a file that turns it off": {web + conf, web + red + unprotected, "Change Create NoRestart"},
+	} {
+		before := definitionsOf([]file{{Content: []byte(c.before)}})
+		after := definitionsOf([]file{{Content: []byte(c.after)}})
+
+		var got []string
+		for _, s := range planOfChange(t, change{before: before, after: after, protects: true}).Steps {
+			got = append(got, s.Action)
+		}
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
 }
 
 func TestEffectsOfAChange(t *testing.T) {

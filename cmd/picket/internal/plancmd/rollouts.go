@@ -1,6 +1,7 @@
 package plancmd
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -47,6 +48,22 @@ func (p *planner) addRollouts() {
 		started := p.addNewHosts(was, ds)
 		p.addUpdate(was, ds, started)
 	}
+}
+
+// protectFleet gives the next objects the effect of `picket protect`. A changed file that sets the same key overwrites it afterward.
+func (p *planner) protectFleet() {
+	key := protect.Name(protect.Annotation)
+	inFile, hasFile := p.after[defaultsRef].object.(*corev1.ConfigMap)
+	if hasFile && inFile.Data[key] != "" && slices.Contains(p.touched(), defaultsRef) {
+		return
+	}
+
+	defaults := &corev1.ConfigMap{Data: map[string]string{}}
+	if current, ok := p.next[defaultsRef].(*corev1.ConfigMap); ok {
+		maps.Copy(defaults.Data, current.Data)
+	}
+	defaults.Data[key] = "true"
+	p.next[defaultsRef] = defaults
 }
 
 // defaultsIn returns the fleet's defaults. Without their ConfigMap, the DaemonSets keep their copies.

@@ -26,6 +26,7 @@ OPTIONS = {
     "command": {"type": "path", "default": "picket"},
     "known": {"type": "dict", "default": {}},
 }
+FLEET_DEFAULTS = "configmap/kube-system/picket-defaults"
 WHOLE_FLEET = (
     "--limit, serial and when do not limit a change of the manifests: it reaches all hosts of the fleet. Only a canary tries it on one host "
     "first. If the plan shows none, set picket_protect: true or the annotation picket.io/waves"
@@ -61,6 +62,9 @@ class Delivery:
     def manifests(self) -> Dict[str, Source]:
         return {name: source for name, source in self.files.items() if directory.is_manifest(name)}
 
+    def has_only_defaults(self, name: str) -> bool:
+        return directory.is_manifest(name) and list(agreement.objects_of(self.files[name].content)) == [FLEET_DEFAULTS]
+
     def summary(self) -> Json:
         return {
             "digests": {name: directory.digest(source.content) for name, source in self.files.items()},
@@ -77,6 +81,7 @@ class Delivery:
         fields = {
             **self.summary(),
             "contents": {name: base64.b64encode(self.files[name].content).decode() for name in with_contents},
+            "first": [name for name in with_contents if self.has_only_defaults(name)],
             "origins": {name: sources.origin(self.directories[name], variables) for name in with_contents},
         }
         return base64.b64encode(json.dumps(fields).encode()).decode()
@@ -105,6 +110,7 @@ class ActionModule(ReportingAction):
         delivery = gather(reader, options)
         arguments = {name: value for name, value in options.items() if name not in ("command", "projects", "known")}
         arguments["hosts"] = known.get("hosts", [])
+        arguments["protects"] = known.get("protects", False)
 
         needs_plan = options["prune_follows"] or arguments["hosts"]
         if known.get("digest") == delivery.state_digest() and not needs_plan:

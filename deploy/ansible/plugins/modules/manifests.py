@@ -135,6 +135,7 @@ class Change:
     def __init__(self, payload: Json, exclusive: bool) -> None:
         self.contents = {name: base64.b64decode(text) for name, text in payload["contents"].items()}
         self.origins: Dict[str, Json] = payload["origins"]
+        self.first = set(payload["first"])  # the files with the fleet's defaults, which the updates of the other files depend on
         self.old = directory.read_state()
         self.new = directory.wanted_state(payload["digests"], set(payload["confidential"]), set(payload["rendered"]))
 
@@ -152,11 +153,20 @@ class Change:
             directory.write_record(path, lines | self.old.records[path])
         if self.copied or self.removed:
             self.write_origins()
-        directory.write_files({DIRECTORY / name: self.contents[name] for name in self.copied})
+        self.write_manifests()
         for name in self.removed:
             remove_file(DIRECTORY / name)
         for path, lines in self.new.records.items():
             directory.write_record(path, lines)
+
+    def write_manifests(self) -> None:
+        first = self.copied & self.first
+        others = self.copied - first
+
+        directory.write_files({DIRECTORY / name: self.contents[name] for name in first})
+        if first and others:
+            await_scan()
+        directory.write_files({DIRECTORY / name: self.contents[name] for name in others})
 
     def write_origins(self) -> None:
         files = {name: origin for name, origin in read_origins().items() if name in self.new.digests}
@@ -180,7 +190,13 @@ class Change:
         paths = {name: DIRECTORY / name for name in self.old.digests if directory.is_manifest(name)}
         before = {name: path.read_bytes() for name, path in paths.items() if path.is_file()}
         after = {name: content for name, content in {**before, **self.contents}.items() if name not in self.removed}
-        return {"before": encode(before, self.old), "after": encode(after, self.new), "prune": options["prune_follows"], "hosts": options["hosts"]}
+        return {
+            "before": encode(before, self.old),
+            "after": encode(after, self.new),
+            "prune": options["prune_follows"],
+            "protect": options["protects"],
+            "hosts": options["hosts"],
+        }
 
 
 def add_plan(result: Json, change: Change, options: Json) -> None:
@@ -264,7 +280,7 @@ def synchronize(options: Json, check_mode: bool) -> Json:
 
 
 def main() -> None:
-    spec: Json = {name: {"type": "bool"} for name in ("exclusive", "allow_empty", "plan", "diff_templates", "prune_follows")}
+    spec: Json = {name: {"type": "bool"} for name in ("exclusive", "allow_empty", "plan", "diff_templates", "prune_follows", "protects")}
     spec.update(src={}, state={}, hosts={"type": "list", "elements": "dict"}, payload={"required": True, "no_log": True})
     run_module(AnsibleModule(spec, supports_check_mode=True), synchronize)
 

@@ -144,7 +144,9 @@ argument_specs:
       picket_protect:
         type: raw
         default: ""
-        description: Whether the fleet is protected, as with C(picket protect). If it is empty, the role does not change that.
+        description:
+          - Whether the fleet is protected, as with C(picket protect). If it is empty, the role does not change that.
+          - Protection begins before the manifests of the run are copied, and ends after that.
       picket_protect_strict:
         type: raw
         default: ""

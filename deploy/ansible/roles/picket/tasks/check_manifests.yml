@@ -11,6 +11,7 @@
     known:
       digest: "{{ picket_host.manifests_digest }}"
       absent_doors: "{{ picket_door_list | reject('in', picket_batch) | list }}"
+      protects: "{{ picket_turns_protection_on | bool }}"
       is_partial: "{{ picket_is_partial }}"
       hosts: >-
         {{ picket_batch | map('extract', hostvars, ['picket_changes', 'placements']) | flatten(levels=1) if picket_installs | default(false) else [] }}

@@ -13,3 +13,11 @@
     mode: "0644"
     directory_mode: "0755"
   notify: Restart picketd
+
+# As in the package, the directory exists before picketd starts to watch it.
+- name: Create the manifests directory
+  ansible.builtin.file:
+    path: /etc/picket/manifests.d
+    state: directory
+    mode: "0700"
+    follow: true

@@ -1,8 +1,3 @@
-- name: Check that picket_protect is set
-  ansible.builtin.fail:
-    msg: "picket_protect_strict applies only to a protected fleet. Also set picket_protect: true"
-  when: picket_protect | string | length == 0
-
 - name: Read whether the fleet is protected
   ansible.builtin.command:
     argv: [picket, get, configmap, picket-defaults, --namespace=kube-system, --ignore-not-found, "--output=jsonpath={.data.protect}"]

@@ -3,7 +3,8 @@
     src: picketd.yaml.j2
     dest: /etc/picket/picketd.yaml
     mode: "0600"
-    validate: picketd check %s
+    # An error in a manifest that this run replaces afterward must not stop the run.
+    validate: picketd check {{ '--manifests=/nonexistent' if picket_replaces_manifests | bool else '' }} %s
   environment: "{{ picket_environment }}"
   notify: "{{ 'Restart picketd' if picket_changes.needs_restart else 'Reload picketd' }}"
 

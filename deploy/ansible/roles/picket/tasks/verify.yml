@@ -1,4 +1,4 @@
-# Nothing here runs before the changes, so that a run can repair a broken fleet.
+# Nothing here runs before the changes, so that a run can repair a broken fleet. Protection also ends only here, after an update has begun.
 - name: Set the protection, and prune
   ansible.builtin.include_tasks:
     file: fleet.yml

@@ -79,6 +79,9 @@ picket_problems: >-
   {%- if picket_repository and not picket_repository_key and picket_repository is not match('(https|file):') -%}
   {%-   set _ = problems.append('picket_repository needs https, or picket_repository_key: otherwise the packages cannot be authenticated') -%}
   {%- endif -%}
+  {%- if picket_pushes | default(false) and picket_protect_strict | string | length > 0 and picket_protect | string | length == 0 -%}
+  {%-   set _ = problems.append('picket_protect_strict applies only to a protected fleet. Also set picket_protect: true') -%}
+  {%- endif -%}
   {%- if picket_reboot_timer | bool and not picket_reboot_window -%}
   {%-   set _ = problems.append('picket_reboot_timer needs picket_reboot_window, such as Sat 22:00-04:00 UTC') -%}
   {%- endif -%}
@@ -143,6 +146,13 @@ picket_protection_differs: >-
   {%- set strict_differs = picket_protect_strict != '' and (now.on_anomaly | default('') == 'hold') != picket_protect_strict | bool -%}
   {{ picket_protect == '' or now.protect | default('') != picket_protect | bool | string | lower or strict_differs }}
 picket_protects: "{{ (picket_protect ~ picket_protect_strict) | length > 0 }}"
+picket_turns_protection_on: "{{ picket_protect != '' and picket_protect | bool }}"
+picket_turns_strict_on: "{{ picket_protect_strict != '' and picket_protect_strict | bool }}"
+# This door has reported less protection than the variables ask for, or none because its picketd did not run.
+picket_lacks_protection: >-
+  {%- set now = picket_host.protection | default({}) -%}
+  {%- set lacks_strict = picket_turns_strict_on | bool and now.on_anomaly | default('') != 'hold' -%}
+  {{ picket_turns_protection_on | bool and (now.protect | default('') != 'true' or lacks_strict) }}
 
 # What the tags of the run select, by the facts that main.yml sets.
 picket_on_all_hosts: "{{ picket_installs | default(false) or picket_opens_ports | default(false) }}"
@@ -201,3 +211,4 @@ picket_subjects: "{{ picket_changes.subjects if picket_installs | default(false)
 picket_has_new_manifests: "{{ picket_plan | default({}) is changed and not ansible_check_mode }}"
 # A host that is no longer a door loses the files that the role has copied.
 picket_has_old_manifests: "{{ picket_deploys | bool and inventory_hostname not in picket_door_list and picket_host.has_manifests }}"
+picket_replaces_manifests: "{{ picket_plan | default({}) is changed or picket_has_old_manifests | bool }}"
