@@ -36,7 +36,16 @@ func TestInstallAndPush(t *testing.T) {
 	f.failSite(`colleague\) has no CA`, noKeys)
 
 	f.write("prod/manifests/hello.yaml", strings.Replace(f.shell("cat prod/manifests/hello.yaml"), "Hello from", "Goodbye from", 1))
-	f.matchOutput(f.push(noKeys), "default/hello will restart on 3 hosts")
+	f.write("prod/manifests/conf.yaml.j2", levelConfig)
+	f.write("prod/manifests/login.yaml", secretManifest("login", "hunter2"))
+	f.write("vars.yml", "level: hunter2")
+	f.shell("echo key >vault-password && ansible-vault encrypt --vault-password-file=vault-password vars.yml prod/manifests/login.yaml")
+
+	// With the inventory of the manual, the diff has no vaulted value.
+	pushed := f.push(noKeys, "--diff", "--vault-password-file=vault-password", "--extra-vars=@vars.yml")
+	f.matchOutput(pushed, "default/hello will restart on 3 hosts", "secret/default/login will be created", `LEVEL: '\*\*\*`)
+	f.refuseOutput(pushed, "hunter2")
+	f.shell("rm prod/manifests/conf.yaml.j2 prod/manifests/login.yaml")
 	allPodsPrint("Goodbye")
 
 	// A host that is down does not keep the run from the others.

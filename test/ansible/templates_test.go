@@ -92,8 +92,11 @@ func TestVariablesOfTemplates(t *testing.T) {
 			template: perGroup + levelConfig + "{% endfor %}", flags: "-e tier=x", fails: true, want: "level differs between d and db1, although both have tier: x",
 		},
 		"the name of a host": {template: using("{{ inventory_hostname }}"), fails: true, want: "depends on the host that renders"},
+		"the host in a variable": {
+			template: using("{{ own }}"), inventory: "all: {vars: {own: 'a #{{ inventory_hostname }}'}}", fails: true, want: "uses inventory_hostname",
+		},
 
-		"a hidden warning": {template: using("x") + "      priority: 1\n", want: "to see the warnings, set picket_diff_templates=true"},
+		"a hidden warning": {template: using("x") + "      priority: 1\n", want: "to see the warnings, run once without --diff, .*picket_diff_templates=true"},
 		"a shown warning":  {template: using("x") + "      priority: 1\n", flags: "-e show=true", want: `as rendered:10: daemonset/default/web: .*priority`},
 		"a warning about a password": {
 			template: using("--password {{ word }}"), flags: "-e show=true -e word=hunter2", want: `args\[0\]: .* is a single argument`,

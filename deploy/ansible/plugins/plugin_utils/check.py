@@ -71,7 +71,7 @@ def confidential_findings(command: str, source: Source, show_templates: bool) ->
     elif show_templates or all(map(may_quote_secret, hidden)):
         advice = "which may quote a Secret, render the file with the module ansible.builtin.template, and run picket check on the result"
     else:
-        advice = "set picket_diff_templates=true (diff_templates)"
+        advice = "run once without --diff, and with -e picket_diff_templates=true (diff_templates)"
     lines = [str(finding.get("line", "?")) for finding in hidden if finding["severity"] == "error"]
     if lines:
         yield "error", f"{source.path} has errors in line {', '.join(lines)}. To see them, {advice}"

@@ -132,7 +132,7 @@ argument_specs:
         description:
           - Whether to print the warnings of templates, and with C(--diff) the values of their ConfigMaps and DaemonSets.
           - Secrets and vaulted files stay hidden, and so do a DaemonSet's environment values and all but its short arguments.
-          - Leave it off if a template puts a password into a ConfigMap.
+          - The diff shows vaulted variables too, so set it only on the command line, for a run whose output nobody else reads.
       picket_prune:
         type: bool
         default: false
