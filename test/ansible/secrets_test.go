@@ -96,9 +96,11 @@ func (f *fleet) checkFleetFromInit() {
 	f.refuseOutput(f.play("kubeconfig", "-vvv", "--diff", "--extra-vars=picket_user=eva picket_user_role=viewer"), "client-key-data", "YXBpVmVyc2lvbj")
 	f.shell("bin/picket --kubeconfig=eva.kubeconfig get daemonset hello && ! bin/picket --kubeconfig=eva.kubeconfig delete daemonset hello")
 
-	m.Run("systemctl start picket-reboot.service && test -z \"$(picket get jobs -o name)\"")
+	// systemd refuses a sixth start within ten seconds, unless the count is reset.
+	const start = "systemctl reset-failed picket-reboot.service && systemctl start picket-reboot.service"
+	m.Run(start + " && test -z \"$(picket get jobs -o name)\"")
 	m.Run("picket get nodes >/dev/null && sed -i \"s/^WINDOW=.*/WINDOW='$(date -ud 1hour +%R)-$(date -ud 2hour +%R) UTC'/\" /etc/picket/reboot.env && touch /run/reboot-required")
-	m.Eventually("systemctl start picket-reboot.service && picket why job/reboot-unattended | grep 'the maintenance window opens'")
-	m.Run(`systemctl start picket-reboot.service && picket status && picket get job reboot-unattended -o yaml | grep -F 'test -n "a b"'`)
+	m.Eventually(start + " && picket why job/reboot-unattended | grep 'the maintenance window opens'")
+	m.Run(start + ` && picket status && picket get job reboot-unattended -o yaml | grep -F 'test -n "a b"'`)
 	m.Run("systemctl stop picket-reboot.timer && rm /run/reboot-required && picket delete job reboot-unattended")
 }
