@@ -51,7 +51,8 @@ picket:
   hosts: {a: , b: , c: }
 ssd:
   hosts: {a: }`
-	for name, text := range map[string]string{"inventory.yml": inventory, "show.yml": showVariables} {
+	const check = "[{hosts: a, gather_facts: false, tasks: [import_role: {name: picketd.picket.picket, tasks_from: variables}]}]"
+	for name, text := range map[string]string{"inventory.yml": inventory, "show.yml": showVariables, "check.yml": check} {
 		if err := os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +126,7 @@ func TestVariablesWithBadValues(t *testing.T) {
 		{"show.yml", "picket_taints=dedicated=db", "must list taints such as dedicated=db:NoSchedule"},
 		{"show.yml", `picket_group_taints='{"ssd": {"dedicated": "db"}}'`, "must list taints such as dedicated=db:NoSchedule"},
 		{"show.yml", "picket_reboot_timer=true", "picket_reboot_timer needs picket_reboot_window"},
-		{"show.yml", "picket_protect_strict=true picket_pushes=true", "Also set picket_protect: true"},
+		{"check.yml", "picket_protect_strict=true picket_pushes=true", "Also set picket_protect: true"},
 		{"show.yml", "picket_doors=a,typo", "picket_doors must list hosts of the group picket"},
 		{"show.yml", "picket_firewall_ports=9745", "picket_firewall_ports must list ports such as 9745/tcp"},
 		{"show.yml", "picket_repository=http://localhost/picket", "picket_repository needs https, or picket_repository_key"},
