@@ -36,7 +36,9 @@
         picket_package_state: latest
 
     - name: Restart picketd
-      ansible.builtin.meta: flush_handlers
+      ansible.builtin.include_role:
+        name: picketd.picket.picket
+        tasks_from: restart_if_new
 
     - name: Check the fleet's health again
       ansible.builtin.include_role:

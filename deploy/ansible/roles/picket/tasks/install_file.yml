@@ -12,7 +12,7 @@
     mode: "0644"
   register: picket_copied
 
-# The package does not start picketd: the handler does, when there is a configuration.
+# The package does not start picketd: the role does, when there is a configuration.
 - name: Install the deb file
   when:
     - picket_package is search('deb$') and not (ansible_check_mode and picket_copied is changed)
@@ -23,7 +23,6 @@
         deb: /var/cache/{{ picket_package_file | basename }}
         allow_downgrade: true
         policy_rc_d: 101
-      notify: Restart picketd
       register: picket_deb
       failed_when: false # a rescue would print FAILED in a good run
 
@@ -33,7 +32,7 @@
         <<: *deb
         update_cache: true
       when: picket_deb.msg | default('') | length > 0
-      notify: Restart picketd
+      register: picket_deb_after_update
 
 - name: Install the rpm file
   ansible.builtin.dnf:
@@ -41,4 +40,4 @@
     allow_downgrade: true
     disable_gpg_check: true
   when: picket_package is search('rpm$') and not (ansible_check_mode and picket_copied is changed)
-  notify: Restart picketd
+  register: picket_rpm

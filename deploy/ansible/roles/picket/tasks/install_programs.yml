@@ -4,7 +4,7 @@
     dest: /usr/local/bin/{{ item }}
     mode: "0755"
   loop: [picketd, picket, picket-logger]
-  notify: Restart picketd
+  register: picket_copied_programs
 
 - name: Copy the systemd units
   ansible.builtin.copy:
@@ -12,7 +12,7 @@
     dest: /etc/systemd/system/
     mode: "0644"
     directory_mode: "0755"
-  notify: Restart picketd
+  register: picket_copied_units
 
 # As in the package, the directory exists before picketd starts to watch it.
 - name: Create the manifests directory

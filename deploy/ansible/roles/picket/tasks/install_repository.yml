@@ -15,11 +15,11 @@
     cache_valid_time: "{{ 0 if picket_repository else 3600 }}"
     policy_rc_d: 101
   when: picket_has_apt | bool and not (ansible_check_mode and picket_source is changed)
-  notify: Restart picketd
+  register: picket_from_apt
 
 - name: Install the package from a repository
   ansible.builtin.package:
     name: "{{ picket_package }}"
     state: "{{ picket_package_state }}"
   when: not picket_has_apt | bool and not (ansible_check_mode and picket_source is changed)
-  notify: Restart picketd
+  register: picket_from_repository

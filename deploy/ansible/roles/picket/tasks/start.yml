@@ -6,10 +6,17 @@
     # An error in a manifest that this run replaces afterward must not stop the run.
     validate: picketd check {{ '--manifests=/nonexistent' if picket_replaces_manifests | bool else '' }} %s
   environment: "{{ picket_environment }}"
-  notify: "{{ 'Restart picketd' if picket_changes.needs_restart else 'Reload picketd' }}"
+  register: picket_configured
 
-- name: Restart or reload picketd if something has changed
-  ansible.builtin.meta: flush_handlers
+- name: Restart picketd for new programs or settings
+  ansible.builtin.import_tasks: restart.yml
+  when: picket_must_restart | bool
+
+- name: Reload picketd
+  ansible.builtin.systemd:
+    name: picketd
+    state: reloaded
+  when: picket_configured is changed and not picket_must_restart | bool
 
 - name: Start and enable picketd
   ansible.builtin.systemd:

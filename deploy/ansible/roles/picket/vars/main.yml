@@ -208,6 +208,18 @@ picket_reboot_door_node: "{{ hostvars[picket_reboot_door].picket_resolved_node i
 picket_reboot_first_nodes: "{{ picket_reboot_nodes | reject('eq', picket_reboot_door_node) | list }}"
 
 picket_subjects: "{{ picket_changes.subjects if picket_installs | default(false) else [] }}"
+# Only the tasks for one source of the programs have a result.
+picket_installation_results:
+  - "{{ picket_deb | default({}) }}"
+  - "{{ picket_deb_after_update | default({}) }}"
+  - "{{ picket_rpm | default({}) }}"
+  - "{{ picket_from_apt | default({}) }}"
+  - "{{ picket_from_repository | default({}) }}"
+  - "{{ picket_copied_programs | default({}) }}"
+  - "{{ picket_copied_units | default({}) }}"
+picket_has_new_programs: "{{ picket_installation_results | select('changed') | list | length > 0 }}"
+picket_must_restart: >-
+  {{ ('programs' in picket_subjects and picket_has_new_programs | bool) or (picket_configured is changed and picket_changes.needs_restart) }}
 picket_has_new_manifests: "{{ picket_plan | default({}) is changed and not ansible_check_mode }}"
 # A host that is no longer a door loses the files that the role has copied.
 picket_has_old_manifests: "{{ picket_deploys | bool and inventory_hostname not in picket_door_list and picket_host.has_manifests }}"

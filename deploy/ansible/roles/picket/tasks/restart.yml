@@ -1,4 +1,5 @@
-# A restart stops no container, so it is safe after any change of the configuration.
+# This is no handler. While some hosts run their handlers, ansible-core 2.14 lets the other hosts continue, and these would prune and
+# verify the fleet before the doors have their manifests. A restart stops no container.
 - name: Restart picketd
   ansible.builtin.systemd:
     name: picketd
@@ -6,8 +7,3 @@
     daemon_reload: true
   register: picket_restarted
   failed_when: picket_restarted is failed and not ansible_check_mode # before the first run there is no unit
-
-- name: Reload picketd
-  ansible.builtin.systemd:
-    name: picketd
-    state: reloaded
