@@ -45,6 +45,7 @@ func TestOnlyRootReadsWhatCanHaveASecret(t *testing.T) {
 	if paths := f.shell(readable); paths != "" {
 		t.Errorf("after a run that copies nothing, other users have access to:\n%s", paths)
 	}
+	f.shell("chgrp adm /etc/picket/manifests.d && chmod 770 /etc/picket/manifests.d") // the role keeps a group's access
 	f.matchOutput(f.shell(deploy), "changed=0")
 
 	for url, want := range map[string]string{"https://localhost/picket": "644\n", "https://ana:hunter2@localhost/picket": "600\n"} {

@@ -83,7 +83,8 @@ def read_state() -> State:
         return State({}, records, is_private=True)
 
     digests = {name: private_digest(DIRECTORY / name) for name in list_files(DIRECTORY, follow_links=False)}
-    return State(digests, records, is_private=stat.S_IMODE(DIRECTORY.stat().st_mode) == DIRECTORY_MODE)
+    is_open = DIRECTORY.stat().st_mode & stat.S_IRWXO  # an administrator may give a group access
+    return State(digests, records, is_private=not is_open)
 
 
 def make_directory(path: Path) -> None:

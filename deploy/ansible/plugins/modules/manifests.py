@@ -6,7 +6,7 @@ short_description: Make the manifests of a door equal to a directory on the cont
 description:
   - Checks the manifests with C(picket check), prints what they will do to the fleet, and copies those that differ to
     C(/etc/picket/manifests.d). It removes the files that it has copied earlier and that are no longer in I(src).
-  - Only root can read the copies. The directory gets the mode 0700, and each file the mode 0600.
+  - Only root can read the copies. Each file gets the mode 0600, and a directory that every user can open gets 0700.
   - The plan lists the objects that change, the daemons that restart with their canaries and the expected duration, the objects that are
     pruned or left running, and the end of protection. With C(--diff), it has the diff of each object.
   - No output has a value of a Secret, of a vaulted file or of a template, except with I(diff_templates). The names of objects and fields

@@ -16,8 +16,6 @@
 
 # As in the package, the directory exists before picketd starts to watch it.
 - name: Create the manifests directory
-  ansible.builtin.file:
-    path: /etc/picket/manifests.d
-    state: directory
-    mode: "0700"
-    follow: true
+  ansible.builtin.command:
+    argv: [install, --directory, --mode=0700, /etc/picket/manifests.d]
+    creates: /etc/picket/manifests.d
