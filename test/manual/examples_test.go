@@ -53,7 +53,7 @@ func TestLogstashExample(t *testing.T) {
 		{Name: "XPACK_MONITORING_ENABLED", Value: "false"}, // the image's logstash.yml names a server, which turns monitoring on
 		{Name: "ALLOW_SUPERUSER", Value: "true"},           // the default is false since version 9
 		{Name: "QUEUE_TYPE", Value: "persisted"},           // no grace period is long enough while the output is blocked
-		{Name: "PATH_QUEUE", Value: "/state/queue"},
+		{Name: "PATH_QUEUE", Value: "/queue"},
 	} {
 		if !slices.Contains(container.Env, want) {
 			t.Errorf("the container lacks %s=%s", want.Name, want.Value)

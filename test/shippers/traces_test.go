@@ -37,5 +37,8 @@ func TestRecipesLeaveOnlyTheirState(t *testing.T) {
 		if changes != "" {
 			t.Errorf("these paths have changed:\n%s", changes)
 		}
+		if mode := host.Run("stat -c %a /var/lib/logs-otlp"); mode != "700\n" {
+			t.Errorf("the directory with the queued lines has the mode %s", mode)
+		}
 	})
 }

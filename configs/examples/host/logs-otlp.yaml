@@ -144,6 +144,7 @@ data:
     echo "the backend accepts no records: check its address, its certificate and the password"; exit 1
   start: |
     #!/usr/bin/sh -e
+    chmod 700 /state # the queues have lines of the journal, which other users may not read
     # A bad revision can skip lines or forget its positions. So each revision gets a copy of the state, to which a rollback returns.
     cd /state
     rm -f /dev/shm/reader

@@ -67,7 +67,7 @@ spec:
             # The saved positions include the lines in the queue, and a blocked output keeps Logstash from stopping in time.
             # So the queue must outlast a kill.
             - {name: QUEUE_TYPE, value: persisted}
-            - {name: PATH_QUEUE, value: /state/queue}
+            - {name: PATH_QUEUE, value: /queue}
             - {name: QUEUE_MAX_BYTES, value: 256mb}
           # Logstash needs many seconds to find an error in its pipeline. This path exists only once the pipeline has started.
           readinessProbe:
@@ -84,6 +84,8 @@ spec:
               readOnly: true
             - name: state
               mountPath: /state
+            - name: queue
+              mountPath: /queue
       volumes:
         - name: pipeline
           configMap:
@@ -94,4 +96,8 @@ spec:
         - name: state
           hostPath:
             path: /var/lib/logstash-pods
+            type: DirectoryOrCreate
+        - name: queue
+          hostPath:
+            path: /var/lib/picket-volumes/logstash-queue # it has log lines, and only root can open the parent directory
             type: DirectoryOrCreate
