@@ -5,6 +5,7 @@ package shippers
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/picketd/picket/scripts/lab/labtest"
@@ -19,7 +20,13 @@ const listFiles = `find / /usr -xdev -regextype egrep -regex '/root|/var/lib/(pi
 func TestRecipesLeaveOnlyTheirState(t *testing.T) {
 	crowdsec := labtest.UnpackCrowdSec(t)
 	onHost(t, func(f *fleet) {
-		all := f.manifest(otlp(f)) + "---\n" + f.manifest(syslog(f))
+		var manifests []string
+		for _, s := range []shipper{otlp(f), syslog(f)} {
+			s.startBackend() // a shipper is ready only with its backend
+			manifests = append(manifests, f.manifest(s))
+		}
+
+		all := strings.Join(manifests, "---\n")
 		for _, name := range []string{"node-exporter.yaml", "crowdsec.yaml"} {
 			recipe, err := os.ReadFile(filepath.Join(recipesDir, name))
 			f.must(err)
