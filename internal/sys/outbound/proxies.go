@@ -25,10 +25,8 @@ const self = "picketd"
 
 // Proxies are the host's HTTP proxies. A proxy with an invalid URL is refused: the requests that need it fail.
 type Proxies struct {
-	http    string // the proxy for URLs with this scheme; "" for none
-	https   string
-	noProxy string
-	owner   string // the program whose environment has the settings
+	httpproxy.Config
+	owner string // the program whose environment has the settings
 }
 
 // Proxies returns the proxies in picketd's environment or, if it sets none, in containerd's. Hosts that need a proxy usually set it there,
@@ -36,17 +34,18 @@ type Proxies struct {
 func (h Host) Proxies() Proxies {
 	own := httpproxy.FromEnvironment()
 	if own.HTTPProxy+own.HTTPSProxy != "" || h.Containerd == "" {
-		return Proxies{http: own.HTTPProxy, https: own.HTTPSProxy, noProxy: own.NoProxy, owner: self}
+		return Proxies{Config: *own, owner: self}
 	}
 
 	env := listener.Environment(h.Containerd)
 	of := func(name string) string { return cmp.Or(env[name], env[strings.ToLower(name)]) }
-	return Proxies{http: of(variableHTTP), https: of(variableHTTPS), noProxy: of(variableNoProxy), owner: "containerd"}
+	config := httpproxy.Config{HTTPProxy: of(variableHTTP), HTTPSProxy: of(variableHTTPS), NoProxy: of(variableNoProxy)}
+	return Proxies{Config: config, owner: "containerd"}
 }
 
 // Describe returns the main proxy and its origin for a message, or "" if there is no proxy.
 func (p Proxies) Describe() string {
-	proxy := cmp.Or(p.https, p.http)
+	proxy := cmp.Or(p.HTTPSProxy, p.HTTPProxy)
 	if proxy == "" {
 		return ""
 	}
@@ -55,8 +54,8 @@ func (p Proxies) Describe() string {
 
 // Check returns an error if the URL of a proxy is invalid.
 func (p Proxies) Check() error {
-	_, httpsErr := p.parse(variableHTTPS, p.https)
-	_, httpErr := p.parse(variableHTTP, p.http)
+	_, httpsErr := p.parse(variableHTTPS, p.HTTPSProxy)
+	_, httpErr := p.parse(variableHTTP, p.HTTPProxy)
 	return cmp.Or(httpsErr, httpErr)
 }
 
@@ -69,9 +68,9 @@ func (p Proxies) forServer(server *url.URL) (*url.URL, error) {
 	case p.isExempt(server):
 		return nil, nil
 	case server.Scheme == "https":
-		return p.parse(variableHTTPS, p.https)
+		return p.parse(variableHTTPS, p.HTTPSProxy)
 	default:
-		return p.parse(variableHTTP, p.http)
+		return p.parse(variableHTTP, p.HTTPProxy)
 	}
 }
 
@@ -80,7 +79,7 @@ func (p Proxies) forServer(server *url.URL) (*url.URL, error) {
 func (p Proxies) isExempt(server *url.URL) bool {
 	const placeholder = "http://proxy"
 
-	rules := httpproxy.Config{HTTPProxy: placeholder, HTTPSProxy: placeholder, NoProxy: p.noProxy}
+	rules := httpproxy.Config{HTTPProxy: placeholder, HTTPSProxy: placeholder, NoProxy: p.NoProxy}
 	proxy, _ := rules.ProxyFunc()(server) // it fails only in a CGI program
 	return proxy == nil
 }
@@ -106,7 +105,7 @@ func (p Proxies) environ() (env []string) {
 	}
 	isInherited := p.owner == self
 
-	for variable, value := range map[string]string{variableHTTP: p.http, variableHTTPS: p.https} {
+	for variable, value := range map[string]string{variableHTTP: p.HTTPProxy, variableHTTPS: p.HTTPSProxy} {
 		proxy, err := p.parse(variable, value)
 		switch {
 		case err != nil:
@@ -116,7 +115,7 @@ func (p Proxies) environ() (env []string) {
 		}
 	}
 
-	noProxy := strings.Trim(httpproxy.FromEnvironment().NoProxy+","+p.noProxy, ",") // picketd's own entries still apply
+	noProxy := strings.Trim(httpproxy.FromEnvironment().NoProxy+","+p.NoProxy, ",") // picketd's own entries still apply
 	if noProxy != "" && !isInherited {
 		set(variableNoProxy, noProxy)
 	}
