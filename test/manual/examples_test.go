@@ -16,7 +16,7 @@ var (
 	// hostPathVolume matches the flow style and the block style, also within an annotation.
 	hostPathVolume = regexp.MustCompile(`hostPath:[\s{]+path: ([^\s,}]+)(?:[,\s]+type: (\w+))?`)
 	// harmlessPath matches what every host has, a daemon's own directory, and what a reboot removes.
-	harmlessPath = regexp.MustCompile(`^(/|/var/log|/var/(lib|log)/[^/]+|/run/[^/]+)$`)
+	harmlessPath = regexp.MustCompile(`^(/|/var/log|/var/(lib|lib/picket-volumes|log)/[^/]+|/run/[^/]+)$`)
 )
 
 // A missing host path is created, unless its type says that it must exist. The package manager may need that path for something else.

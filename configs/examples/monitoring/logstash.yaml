@@ -97,7 +97,8 @@ spec:
           hostPath:
             path: /var/lib/logstash-pods
             type: DirectoryOrCreate
+        # The queue has log lines, and only root can open picket's directory for named volumes.
         - name: queue
           hostPath:
-            path: /var/lib/picket-volumes/logstash-queue # it has log lines, and only root can open the parent directory
+            path: /var/lib/picket-volumes/logstash-queue
             type: DirectoryOrCreate
