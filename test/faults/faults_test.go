@@ -220,6 +220,11 @@ var faults = []fault{
 		want: alarm{cause: `cluster\.name`, command: describeNode + `|^picketd check|` + journal},
 	},
 	{
+		name: "open manifests directory on a read-only mount", layout: layout{}.ownDisk("manifests.d"),
+		inject: openForAll("manifests.d"), repair: remount("manifests.d", 0),
+		want: alarm{cause: `every user of this host can read .*manifests.d`, command: `journalctl`},
+	},
+	{
 		name: "invalid manifest file", layout: onDoor, inject: write("manifests.d/bad.yaml", "kind: [DaemonSet\n"), repair: revert,
 		want: alarm{cause: `bad\.yaml`, command: describeNode + `|^picketd check`},
 	},

@@ -233,6 +233,16 @@ func remount(dir string, flags uintptr) step {
 	return func(f *fleet) { f.Must(unix.Mount("", f.path(dir), "", unix.MS_REMOUNT|flags, "")) }
 }
 
+// openForAll lets all users read a directory from ownDisk, and makes it read-only while picketd cannot close it.
+func openForAll(dir string) step {
+	return func(f *fleet) {
+		stop(f)
+		f.Must(os.Chmod(f.path(dir), 0o755))
+		remount(dir, unix.MS_RDONLY)(f)
+		start(f)
+	}
+}
+
 // mountDataDisk mounts an ext4 image at dataDir, as a boot does. The first call creates the image.
 func mountDataDisk(f *fleet) {
 	image := f.path("data.img")

@@ -27,9 +27,7 @@ func (a *Agent) makeDirectories() error {
 	if err := file.MkdirPrivate(a.Config.Manifests); err != nil {
 		a.Log.Warn("cannot create the missing manifests directory", "error", err)
 	}
-	if err := a.closeUsersDirectories(); err != nil {
-		a.Log.Warn("cannot restrict a directory to root, so every user of this host can read it", "error", err)
-	}
+	_ = a.closeUsersDirectories() // the health check repeats it, and reports a failure
 	return nil
 }
 
@@ -38,8 +36,11 @@ func (a *Agent) makeDirectories() error {
 func (a *Agent) closeUsersDirectories() error {
 	var errs []error
 	for _, dir := range []string{a.Config.Manifests, a.Config.platform().namedVolumes} {
-		if dir != "" && !slices.Contains(systemDirectories, filepath.Clean(dir)) {
-			errs = append(errs, file.MakePrivate(dir))
+		if dir == "" || slices.Contains(systemDirectories, filepath.Clean(dir)) {
+			continue
+		}
+		if err := file.MakePrivate(dir); err != nil {
+			errs = append(errs, fmt.Errorf("every user of this host can read %s: where it is writable, run chmod 700 on it: %w", dir, err))
 		}
 	}
 	return errors.Join(errs...)

@@ -64,8 +64,9 @@ func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
 	checkKubelet, checkState := health.KubeletCheck(a.Config.Runtime.PodLogs, kubeletState), health.WatchFile(a.Config.data().StatePath())
 	return func(ctx context.Context, unsaved error) {
 		var results []checkResult
+		var stillOpen error
 		if unsaved == nil { // these would block on a disk that hangs
-			_ = a.closeUsersDirectories() // the start has logged a failure
+			stillOpen = a.closeUsersDirectories()
 			unsaved = errors.Join(checkState(), a.configCopy.RetryFailed(), a.Trust.identityCopy.RetryFailed(), a.Loop.Recovery.MarkWrite.RetryFailed())
 			results = []checkResult{
 				{condition.AuditLogFailed, reasons.CannotWrite, a.audit.Resume()},
@@ -73,7 +74,7 @@ func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
 				{condition.ProxyInvalid, reasons.InvalidURL, a.Config.CheckProxies()},
 			}
 		}
-		l, failing := a.Loop, errors.Join(a.failures.Err(), checkKubelet())
+		l, failing := a.Loop, errors.Join(a.failures.Err(), checkKubelet(), stillOpen)
 		refusals := a.Refusals.Findings(func() []*corev1.Pod { return core.OwnPods(l.Env) })
 		_ = l.Do(ctx, func() error { // fails only when the agent stops
 			unsaved = cmp.Or(unsaved, l.Hosts.ReportErr)
