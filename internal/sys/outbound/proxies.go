@@ -20,7 +20,7 @@ const (
 	variableNoProxy = "NO_PROXY"
 )
 
-// self is the Owner of the proxies in this process's environment.
+// self is the owner of the proxies in this process's environment.
 const self = "picketd"
 
 // Proxies are the host's HTTP proxies. A proxy with an invalid URL is refused: the requests that need it fail.
