@@ -2,7 +2,6 @@ package manifest
 
 import (
 	"encoding/json"
-	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/spec/poddefaults"
+	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // This file warns about valid manifests that would be right for Docker, and crash as pods.
@@ -130,16 +130,9 @@ func keysOf(v corev1.Volume, namespace string, file []Object) (keys []string) {
 		return nil
 	}
 	for _, obj := range file {
-		if RefOf(obj) != ref {
-			continue
-		}
-		switch o := obj.(type) {
-		case *corev1.ConfigMap:
-			keys = slices.AppendSeq(slices.Collect(maps.Keys(o.Data)), maps.Keys(o.BinaryData))
-		case *corev1.Secret:
-			keys = slices.AppendSeq(slices.Collect(maps.Keys(o.Data)), maps.Keys(o.StringData))
+		if RefOf(obj) == ref {
+			keys = podspec.KeysOf(obj)
 		}
 	}
-	slices.Sort(keys)
 	return keys
 }

@@ -1,6 +1,7 @@
 package podspec
 
 import (
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,6 +12,18 @@ import (
 type Key struct {
 	Object Ref
 	Name   string
+}
+
+// KeysOf returns the sorted keys of a ConfigMap or Secret, and nil for any other object.
+func KeysOf(object any) (keys []string) {
+	switch o := object.(type) {
+	case *corev1.ConfigMap:
+		keys = slices.AppendSeq(slices.Collect(maps.Keys(o.Data)), maps.Keys(o.BinaryData))
+	case *corev1.Secret:
+		keys = slices.AppendSeq(slices.Collect(maps.Keys(o.Data)), maps.Keys(o.StringData))
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // RequiredKeys returns the keys without which a pod does not start, each once.

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/spec/overrides"
@@ -17,24 +16,8 @@ import (
 // maxListedKeys is how many of an object's keys a warning lists.
 const maxListedKeys = 10
 
-// keysByObject has the sorted keys of ConfigMaps and Secrets.
+// keysByObject has the sorted keys of objects. Only ConfigMaps and Secrets have any.
 type keysByObject map[manifest.Ref][]string
-
-// add records the keys of an object, if it is a ConfigMap or a Secret.
-func (k keysByObject) add(ref manifest.Ref, object any) {
-	var keys []string
-	switch o := object.(type) {
-	case *corev1.ConfigMap:
-		keys = slices.AppendSeq(slices.Collect(maps.Keys(o.Data)), maps.Keys(o.BinaryData))
-	case *corev1.Secret:
-		keys = slices.AppendSeq(slices.Collect(maps.Keys(o.Data)), maps.Keys(o.StringData))
-	default:
-		return
-	}
-
-	slices.Sort(keys)
-	k[ref] = keys
-}
 
 // addMissingKeys warns about each key that a workload requires, and that its ConfigMap or Secret lacks. target is nil without a fleet.
 func (r *checkReport) addMissingKeys(files []manifest.CheckedFile, target *checkTarget) {
@@ -44,7 +27,7 @@ func (r *checkReport) addMissingKeys(files []manifest.CheckedFile, target *check
 	}
 	for _, f := range files {
 		for _, obj := range f.File.Objects {
-			known.add(manifest.RefOf(obj), obj)
+			known[manifest.RefOf(obj)] = podspec.KeysOf(obj)
 		}
 	}
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -181,7 +182,7 @@ func (t *checkTarget) objectExists(ctx context.Context, ref manifest.Ref) (bool,
 		return false, err
 	}
 	if err == nil {
-		t.storedKeys.add(ref, config)
+		t.storedKeys[ref] = podspec.KeysOf(config)
 	}
 	t.existing[ref] = err == nil
 	return t.existing[ref], nil
