@@ -124,7 +124,6 @@ func scrapedFleet(t *testing.T) (list []promtest.InputSeries) {
 		first := f.Hosts[0]
 		f.MakeRebootable()
 		first.Firmware().Set(reboottest.State{RebootErr: errors.New("inhibited")})
-		f.Guard() // a failure is stored only after a finished upgrade
 		failUpdates(f)
 		first.Apply(strings.Replace(agenttest.RebootJob(job.RebootAlways), "name: task", "name: kernel", 1))
 		f.Within(time.Minute, "the reboot fails", func() bool { return first.Scrape("kube_job_failed") != "" })

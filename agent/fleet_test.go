@@ -109,9 +109,6 @@ func TestAHostThatFails(t *testing.T) {
 		if got := taints(); len(got) > 0 {
 			t.Errorf("the lost host has the taints %v, which a door of an earlier release would store", got)
 		}
-		if _, err := one.RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
 		if got := taints(); !slices.Equal(got, []string{corev1.TaintNodeUnreachable}) {
 			t.Errorf("the lost host has the taints %v", got)
 		}

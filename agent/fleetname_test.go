@@ -113,9 +113,6 @@ func TestHostThatIsStuckInTheDefaultFleetJoins(t *testing.T) {
 		withProdCertificates(t, true, func(t *testing.T, f *agenttest.Fleet) {
 			one, stuck := addNamed(f, "host-01", "prod"), addNamed(f, "host-02", wiring.DefaultFleet)
 			stuck.Apply(agenttest.WebOf("busybox", ""))
-			if _, err := stuck.RaiseLevel(); err != nil {
-				t.Fatal(err)
-			}
 			if _, err := (&wiring.Backend{Loop: stuck.Loop}).Revoke(t.Context(), api.Revocation{User: "ana"}); err != nil {
 				t.Fatal(err)
 			}

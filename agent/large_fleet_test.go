@@ -44,9 +44,6 @@ func TestLargeFleet(t *testing.T) {
 			f.Start(f.Hosts)
 			f.Within(5*time.Minute, "all hear all", func() bool { return met(f, n) })
 		})
-		if _, err := f.Hosts[0].RaiseLevel(); err != nil { // as in a new fleet
-			t.Fatal(err)
-		}
 		time.Sleep(2 * time.Minute) // young hosts look around
 		f.Step("a minute without news", func() { time.Sleep(time.Minute) })
 		f.Step("a DaemonSet is applied", func() {

@@ -77,7 +77,7 @@ func TestBlockedPathsAreReported(t *testing.T) {
 		"large, in, out": {func(p traffic) bool { return p.Size > 1400 && involved(p) }, "check the MTU"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			agenttest.WithPlainHosts(t, false, func(t *testing.T, f *agenttest.Fleet) {
+			agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 				time.Sleep(3 * time.Minute)
 				f.Net.Drop(c.drop)
 				want := []string{"\n" + bad + " ", c.want}
@@ -92,7 +92,7 @@ func TestBlockedPathsAreReported(t *testing.T) {
 // HostProblems compares the findings with the messages.
 func TestHostsSendFindingsFromLevel8(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, false, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door := f.Hosts[0]
 		expect := func(text string, findings bool) {
 			t.Helper()
@@ -108,7 +108,6 @@ func TestHostsSendFindingsFromLevel8(t *testing.T) {
 		f.Net.Drop(blockUDP)
 		expect("open UDP port", false)
 
-		f.Raise()
 		f.Net.Drop(blockUDP)
 		expect("open UDP port", true)
 		f.Net.Drop(func(p clustertest.Traffic) bool { return p.Size > 1400 && p.To == "host-04" })
@@ -257,7 +256,7 @@ func TestTheLastHostOfAFleetIsHealthy(t *testing.T) {
 // Constant writes, restarts, lost packets and round trips that are longer than a ping waits.
 func TestABusyFleetOnABadNetworkReportsNoPaths(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		f.Hosts[0].Apply(agenttest.LoginOf)
 		f.Hosts[0].Apply(agenttest.WebWithLogin("busybox", ""))
 		f.Net.SetFaults(clustertest.Faults{Loss: 0.1, Delay: 110 * time.Millisecond, Jitter: 20 * time.Millisecond})
@@ -281,7 +280,7 @@ func TestABusyFleetOnABadNetworkReportsNoPaths(t *testing.T) {
 
 // The seeds find each other, and have never failed for the other hosts.
 func TestSeedsThatReturnAtOnceWithoutStateRejoin(t *testing.T) {
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		time.Sleep(5 * time.Minute)
 		f.Net.Drop(func(p clustertest.Traffic) bool { return !p.Stream && p.Size > 120 }) // pings pass; gossip that would end it by luck does not
 		for _, h := range f.Hosts[:2] {
@@ -303,7 +302,7 @@ func TestWritesOnAnIsolatedDoorGetAWarning(t *testing.T) {
 		"9746":       func(p clustertest.Traffic) bool { return p.Port == 9746 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			agenttest.WithGuardedFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+			agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 				admin := f.Caller(pki.User{Name: "admin", Role: pki.Admin})
 				warns := func(h *agenttest.FleetHost, method string) bool {
 					h.Apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n")

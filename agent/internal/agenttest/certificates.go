@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -86,40 +87,14 @@ func Certify(t *testing.T, cfg wiring.Config, authority *pki.Authority, others .
 	}
 }
 
-// NewAuthority returns the certificate authority of a fleet named prod.
+// NewAuthority returns the certificate authority of a new fleet named prod.
 func NewAuthority(t *testing.T) *pki.Authority {
 	t.Helper()
-	a, err := pki.NewAuthority("prod", time.Now())
+	a, _, err := pki.InitFleet(t.TempDir(), "prod", fleetlevel.Known, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return a
-}
-
-// WithGuardedFleet is WithFleet with the API on all hosts, at the level that refuses withdrawn certificates.
-func WithGuardedFleet(t *testing.T, n int, f func(t *testing.T, f *Fleet)) {
-	WithFleet(t, n, func(t *testing.T, fleet *Fleet) {
-		for _, h := range fleet.Hosts {
-			h.Kill()
-			h.Boot()
-		}
-		fleet.Within(time.Minute, "all are ready", fleet.AllReady)
-		fleet.Guard()
-		f(t, fleet)
-	})
-}
-
-// Guard finishes the upgrade, and waits until all running hosts have the new level.
-func (f *Fleet) Guard() {
-	f.T.Helper()
-	if _, err := f.Hosts[0].RaiseLevel(); err != nil {
-		f.T.Fatal(err)
-	}
-	f.Within(time.Minute, "all know the level", func() bool {
-		return f.Everywhere(func(h *FleetHost) bool {
-			return h.Loop.Fleet.IsProtected() && h.Loop.Fleet.Level() == f.Hosts[0].Loop.Fleet.Level()
-		})
-	})
 }
 
 // Caller is a user with a certificate, on a machine that is in no fleet.

@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -46,11 +47,17 @@ type FleetHost struct {
 	PeerHandler func(*wiring.Agent) http.Handler // called at every start
 }
 
-// WithFleet runs f in virtual time with n doors that are ready and know each other.
+// WithFleet runs f in virtual time with a new fleet of n doors that are ready and know each other.
 func WithFleet(t *testing.T, n int, f func(t *testing.T, f *Fleet)) {
 	t.Helper()
+	WithFleetAt(t, fleetlevel.Known, n, f)
+}
+
+// WithFleetAt is WithFleet for a test of an upgrade. The fleet's authority is from the release of a level.
+func WithFleetAt(t *testing.T, level uint, n int, f func(t *testing.T, f *Fleet)) {
+	t.Helper()
 	simtest.RunHosts(t, func(t *testing.T) {
-		authority, err := pki.NewAuthority("picket", time.Now())
+		authority, _, err := pki.InitFleet(t.TempDir(), "picket", level, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,6 +73,9 @@ func WithFleet(t *testing.T, n int, f func(t *testing.T, f *Fleet)) {
 			fleet.Add(fmt.Sprintf("host-%02d", i+1), true)
 		}
 		fleet.Within(time.Minute, "all hosts are ready everywhere", fleet.AllReady)
+		fleet.Within(time.Minute, "all hosts have the fleet's level", func() bool {
+			return fleet.Everywhere(func(h *FleetHost) bool { return h.Loop.Fleet.Level() >= level })
+		})
 		f(t, fleet)
 	})
 }
@@ -280,18 +290,4 @@ func NamesOf(hosts []*FleetHost) []string {
 		list = append(list, h.Config.Node.Name)
 	}
 	return list
-}
-
-// WithNewFleet runs a fleet without hosts, whose authority was created a week ago for a new fleet at a level.
-func WithNewFleet(t *testing.T, level uint, run func(t *testing.T, f *Fleet)) {
-	t.Helper()
-	WithFleet(t, 0, func(t *testing.T, f *Fleet) {
-		var err error
-		f.Authority, _, err = pki.InitFleet(t.TempDir(), "picket", level, time.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(7 * 24 * time.Hour)
-		run(t, f)
-	})
 }

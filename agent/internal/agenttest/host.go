@@ -108,7 +108,6 @@ func (h *Host) bootOn(p *wiring.Platform, audit slog.Handler) {
 	// No test cuts this machine's power. The transaction excludes gossip, which writes already.
 	MustSucceed(h.T, a.Fleet.DB.Update(func(tx *bbolt.Tx) error { tx.DB().NoSync = true; return nil }))
 	a.Loop.LeastWork = h.LeastWork
-	a.Loop.Levels.Founding.Single = false // as after an upgrade, so that the test chooses the fleet level
 	h.started, h.Loop, h.Trust = a, a.Loop, a.Trust
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})

@@ -74,7 +74,6 @@ func WithJobs(t *testing.T, doors, plain int, test func(t *testing.T, f *JobFlee
 			f.Add(fmt.Sprintf("host-%02d", doors+i+1), false)
 		}
 		f.Within(time.Minute, "all are ready", f.AllReady)
-		f.Raise()
 		f.Within(time.Minute, "all have synced", func() bool {
 			return doors+plain == 1 || f.Everywhere(func(h *FleetHost) bool { return h.Loop.State.FirstSync() != nil })
 		})

@@ -111,12 +111,9 @@ func NewLateFleet(fleet *Fleet) *LateFleet {
 	return f
 }
 
-// WithLateFleet runs a test with a LateFleet whose upgrade is finished.
+// WithLateFleet runs a test with a LateFleet.
 func WithLateFleet(t *testing.T, test func(t *testing.T, f *LateFleet)) {
 	WithFleet(t, 1, func(t *testing.T, fleet *Fleet) {
-		if _, err := fleet.Hosts[0].RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
 		test(t, NewLateFleet(fleet))
 	})
 }

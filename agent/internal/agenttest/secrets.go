@@ -26,8 +26,8 @@ func WebWithLogin(image, selector string) string {
 	return strings.Replace(text, "{name: web, image:", "{name: web, envFrom: [{secretRef: {name: login}}], image:", 1)
 }
 
-// WithPlainHosts runs a raised fleet of two doors and two plain hosts, the last with the restricted label zone=inner in its configuration.
-func WithPlainHosts(t *testing.T, raised bool, f func(t *testing.T, f *Fleet)) {
+// WithPlainHosts runs a fleet of two doors and two plain hosts, the last with the restricted label zone=inner in its configuration.
+func WithPlainHosts(t *testing.T, f func(t *testing.T, f *Fleet)) {
 	t.Helper()
 	WithFleet(t, 2, func(t *testing.T, fleet *Fleet) {
 		fleet.Add("host-03", false)
@@ -36,14 +36,12 @@ func WithPlainHosts(t *testing.T, raised bool, f func(t *testing.T, f *Fleet)) {
 		fleet.Hosts = append(fleet.Hosts, four)
 		four.Boot()
 		fleet.Within(time.Minute, "all are ready", fleet.AllReady)
-		if raised {
-			fleet.Raise()
-		}
 		f(t, fleet)
 	})
 }
 
-func (f *Fleet) Raise() {
+// FinishUpgrade finishes an upgrade, and waits until all running hosts have the new level.
+func (f *Fleet) FinishUpgrade() {
 	f.T.Helper()
 	if _, err := f.Hosts[0].RaiseLevel(); err != nil {
 		f.T.Fatal(err)

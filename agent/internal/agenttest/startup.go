@@ -5,10 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/picketd/picket/agent/internal/wiring"
-	"github.com/picketd/picket/cluster/pki"
 )
 
 // FleetConfig is the configuration of a host that was given the certificate of a fleet; nothing else is there yet.
@@ -20,17 +18,10 @@ func FleetConfig(t *testing.T, node string) wiring.Config {
 	cfg.API.PKI, cfg.Cluster.GossipKeys = filepath.Join(dir, "pki"), ""
 	cfg.Cluster.Bind, cfg.API.Listen, cfg.Metrics.Listen = "0.0.0.0:0", "0.0.0.0:0", "0.0.0.0:0"
 	cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	authority, err := pki.NewAuthority("prod", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	pair, err := authority.IssueHost(pki.Host{Node: node, Door: true}, time.Now())
-	if err == nil {
-		err = pki.HostKit{CA: authority.TrustedPEM(), Pair: pair}.Write(cfg.API.PKI, true)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+
+	named := cfg
+	named.Node.Name = node
+	Certify(t, named, NewAuthority(t))
 	return cfg
 }
 

@@ -14,7 +14,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/filesync/pruner"
@@ -47,7 +46,7 @@ var webFile = "---\n" + webWith("settings") + configMapOf("settings")
 // withGitFleet runs doors that all have base.yaml and web.yaml.
 func withGitFleet(t *testing.T, doors int, run func(t *testing.T, f *gitFleet)) {
 	t.Helper()
-	agenttest.WithNewFleet(t, fleetlevel.Known, func(t *testing.T, fleet *agenttest.Fleet) {
+	agenttest.WithFleet(t, 0, func(t *testing.T, fleet *agenttest.Fleet) {
 		f := &gitFleet{Fleet: fleet}
 		for range doors {
 			f.doors = append(f.doors, f.addGitHost(true))

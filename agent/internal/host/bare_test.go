@@ -258,7 +258,7 @@ func TestLabelledPod(t *testing.T) {
 }
 
 func TestDebugContainerWithoutAVoucher(t *testing.T) {
-	agenttest.WithGuardedFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		door, plain := f.Hosts[0], f.Add("plain", false)
 		f.Within(time.Minute, "all are ready", f.AllReady)
 		door.Apply(agenttest.LoginOf)

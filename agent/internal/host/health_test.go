@@ -32,7 +32,6 @@ func TestIdleHostReportsThatItCannotSave(t *testing.T) {
 // Conditions travel in the host's Report, which must be saved first.
 func TestOtherHostsSeeThatAHostCannotSave(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		f.Raise()
 		affected, other := f.Hosts[0], f.Hosts[1]
 		agenttest.MustSucceed(t, affected.Loop.Fleet.DB.Close())
 		affected.Loop.Hosts.ReportProblem(t.Context(), condition.RestartNeeded, "ConfigurationChanged", nodes.MessageOf(errors.New("a change to save")))

@@ -158,7 +158,7 @@ func TestApplyPodWithoutNodeName(t *testing.T) {
 
 // The pod's host is a plain host, and each request follows the previous one immediately.
 func TestPodSeesWhatTheDoorHasConfirmed(t *testing.T) {
-	agenttest.WithGuardedFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		plain := f.Add("plain", false)
 		f.Within(time.Minute, "all are ready", f.AllReady)
 		ctx, c := t.Context(), f.Client(f.Hosts[0], pki.Admin).CoreV1()
@@ -220,7 +220,7 @@ func expectReadyThenDeleted(t *testing.T, c corev1client.PodInterface, created *
 }
 
 func TestPodOnAPlainHostGetsALaterSecret(t *testing.T) {
-	agenttest.WithGuardedFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		plain, p := f.Add("plain", false), unplacedPod("early")
 		f.Within(time.Minute, "all are ready", f.AllReady)
 		p.Spec.NodeName = "plain"
@@ -322,7 +322,7 @@ func TestClientSideApplyOfPodWithoutNodeName(t *testing.T) {
 }
 
 func TestRemotePodGetsAVoucherUnlessDryRunAndEachWarningOnce(t *testing.T) {
-	agenttest.WithGuardedFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		f.Add("plain", false)
 		f.Within(time.Minute, "all are ready", f.AllReady)
 		f.Hosts[0].Apply(agenttest.LoginOf)

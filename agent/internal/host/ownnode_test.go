@@ -55,7 +55,6 @@ func withReporter(t *testing.T, role string, f func(t *testing.T, r *reporter)) 
 		fleet.Hosts = append(fleet.Hosts, r.FleetHost)
 		r.Boot()
 		fleet.Within(time.Minute, "all are ready", fleet.AllReady)
-		fleet.Guard()
 		binding := &rbacv1.ClusterRoleBinding{
 			TypeMeta: metav1.TypeMeta{APIVersion: "rbac.authorization.k8s.io/v1", Kind: "ClusterRoleBinding"}, ObjectMeta: metav1.ObjectMeta{Name: "web"},
 			RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: role}, Subjects: []rbacv1.Subject{{Kind: "ServiceAccount", Namespace: "default", Name: "default"}},

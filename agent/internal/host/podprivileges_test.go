@@ -54,8 +54,6 @@ func TestAnnotationsOfAnOperatorGiveNoPrivilegesAfterAnUpgrade(t *testing.T) {
 	} {
 		agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 			h := f.Hosts[0]
-			_, err := h.RaiseLevel()
-			agenttest.MustSucceed(t, err)
 			h.Apply(strings.Replace(agenttest.WebOf("busybox:1", ""), "{labels: {app: web}}", "{labels: {app: web}, annotations: {picket.io/devices: /dev/null}}", 1))
 			h.After(time.Minute)
 			id := h.Running()[0].ID

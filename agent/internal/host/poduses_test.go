@@ -73,7 +73,7 @@ func TestEveryKindOfPodGetsWhatItUses(t *testing.T) {
 		{"debug container of a bare pod", usingPod(idleSpec), true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			agenttest.WithGuardedFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
+			agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 				plain, registry := f.Add("plain", false), &runtimetest.Tags{}
 				for _, h := range f.Hosts {
 					h.Fake.UseTags(registry)

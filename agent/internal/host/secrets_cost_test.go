@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
@@ -21,7 +20,7 @@ func TestCostOfASharedSecret(t *testing.T) {
 	const smallRuns = 4 // a small change varies more
 	costs := map[int]time.Duration{}
 	for _, n := range slices.Insert(slices.Repeat([]int{5}, smallRuns), smallRuns/2, 50) {
-		agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) { costs[n] += costOfSharedSecret(f, n) })
+		agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) { costs[n] += costOfSharedSecret(f, n) })
 	}
 	small := costs[5] / smallRuns
 	t.Logf("CPU time: %s for 5 DaemonSets, %s for 50, a ratio of %.1f", small, costs[50], float64(costs[50])/float64(small))

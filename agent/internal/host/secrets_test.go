@@ -19,7 +19,7 @@ import (
 )
 
 func TestSecretsGoWhereTheyAreNeeded(t *testing.T) {
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, user, other := f.Hosts[1], f.Hosts[2], f.Hosts[3]
 		door.Apply(agenttest.LoginOf)
 		door.Apply(agenttest.OtherLogin)
@@ -53,7 +53,7 @@ func TestSecretsGoWhereTheyAreNeeded(t *testing.T) {
 
 // An update may bring a new Secret, and a rollback the old one.
 func TestSecretsFollowAnUpdate(t *testing.T) {
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, user := f.Hosts[0], f.Hosts[2]
 		door.Apply(agenttest.LoginOf)
 		door.Apply(agenttest.OtherLogin)
@@ -74,13 +74,12 @@ func TestSecretsFollowAnUpdate(t *testing.T) {
 // A host's own word does not bring it a Secret that is for hosts with a restricted label.
 func TestRestrictedLabelsComeFromTheAPI(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, false, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, thief, inner := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		door.Apply(agenttest.LoginOf)
 		door.Apply(agenttest.WebWithLogin("busybox", nodes.RestrictedPrefix+"zone: inner"))
 		f.Within(time.Minute, "web runs where the label is configured", func() bool { return len(inner.Running()) == 1 })
 		id := inner.Running()[0].ID
-		f.Raise()
 		f.Within(2*time.Minute, "the others lose the Secret", func() bool { return !thief.HasSecret("login") })
 		if now := inner.Running(); len(now) != 1 || now[0].ID != id || !inner.HasSecret("login") {
 			t.Errorf("the raise has changed what runs: %+v", now)
@@ -103,7 +102,7 @@ func TestRestrictedLabelsComeFromTheAPI(t *testing.T) {
 
 // A pod that belongs to no DaemonSet gets its Secret if a door has sent it to its host, and not on its host's own word.
 func TestSecretsOfBarePods(t *testing.T) {
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, plain := f.Hosts[0], f.Hosts[2]
 		door.Apply(agenttest.LoginOf)
 		pod := func(name string) *corev1.Pod {
@@ -138,7 +137,7 @@ func TestSecretsOfBarePods(t *testing.T) {
 // When the fleet is raised, doors write all ConfigMaps and Secrets anew. No pod restarts, also if a change of them would restart it.
 func TestTheRaiseRestartsNothing(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, false, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		f.Hosts[0].Apply(agenttest.LoginOf)
 		text := agenttest.WebWithLogin("busybox", "disktype: ssd")
 		f.Hosts[0].Apply(strings.Replace(text, "{name: web}\n", "{name: web, annotations: {picket.io/restart-on-config: \"true\"}}\n", 1))
@@ -152,7 +151,6 @@ func TestTheRaiseRestartsNothing(t *testing.T) {
 			return list
 		}
 		before := ids()
-		f.Raise()
 		f.Hosts[0].After(10 * time.Minute)
 		if now := ids(); len(before) != 4 || !slices.Equal(now, before) {
 			t.Errorf("%q ran before, and %q now", before, now)
@@ -167,7 +165,7 @@ func TestTheRaiseRestartsNothing(t *testing.T) {
 
 // A host that does not have a Secret cannot tell from its version whether a guess is right.
 func TestVersionsTellNothingOfSecrets(t *testing.T) {
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		f.Within(time.Minute, "doors have the key", func() bool {
 			key, _ := f.Hosts[1].Loop.Store.Get(objects.HashKey)
 			return len(key.Body) > 0
@@ -192,7 +190,7 @@ func TestVersionsTellNothingOfSecrets(t *testing.T) {
 }
 
 func TestADoorThatBecomesPlainForgetsSecrets(t *testing.T) {
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		f.Hosts[0].Apply(agenttest.LoginOf)
 		two := f.Hosts[1]
 		f.Within(time.Minute, "every door has it", func() bool { return two.HasSecret("login") })
@@ -204,7 +202,7 @@ func TestADoorThatBecomesPlainForgetsSecrets(t *testing.T) {
 // When no host is a door any more, those that were keep what nobody else has. The next door gets it from them.
 func TestTheLastDoorKeepsSecrets(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		one, two, next := f.Hosts[0], f.Hosts[1], f.Hosts[3]
 		one.Apply(agenttest.LoginOf)
 		f.Within(time.Minute, "every door has it", func() bool { return two.HasSecret("login") })

@@ -56,9 +56,6 @@ spec:
 // withStableWeb runs stableWeb on two hosts at the newest level. failing has the probes that fail on the second host.
 func withStableWeb(t *testing.T, test func(t *testing.T, f *agenttest.Fleet, failing *atomic.Value)) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		if _, err := f.Hosts[0].RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
 		var failing atomic.Value
 		failing.Store("")
 		f.Hosts[1].Fake.SetExec(func(_ string, e runtime.ExecConfig) (int, error) {

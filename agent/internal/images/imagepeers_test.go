@@ -10,7 +10,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/images/imageshare"
 	"github.com/picketd/picket/agent/internal/images/tags"
@@ -20,7 +19,7 @@ import (
 
 // Hosts get from others only parts of images that their own pods use.
 func TestImagesGoWhereTheyAreNeeded(t *testing.T) {
-	agenttest.WithPlainHosts(t, false, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, user, other := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		const blob = "sha256:0a"
 		door.Fake.SetImageBlob(blob, "layer", "private.lan/app")
@@ -94,10 +93,6 @@ func TestImageHosts(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := one.RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
-		f.Within(time.Minute, "the fleet is raised", func() bool { return f.Hosts[2].Levels().Level == fleetlevel.Known })
 		f.Hosts[2].Fake.UseTags(&runtimetest.Tags{})
 		f.Hosts[2].Imports("nginx:1", "a")
 		f.Within(time.Minute, "the host of an import is known", func() bool { return slices.Equal(of("nginx").Running, []string{"host-03"}) })

@@ -51,7 +51,6 @@ func TestAssignedValuesAreUniqueAfterPartitions(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 				random, logs := rand.New(rand.NewPCG(seed, 43)), map[string]assignmentLog{}
-				f.Guard()
 				for _, kind := range assignedKinds {
 					f.Hosts[random.IntN(3)].Apply(kind.ranges)
 					logs[kind.what] = assignmentLog{}

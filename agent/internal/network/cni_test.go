@@ -75,7 +75,6 @@ func TestUpdateKeepsThePodWithoutTheCNI(t *testing.T) {
 func TestWarmPodIsDiscardedWithThePodRange(t *testing.T) {
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		h := f.Hosts[0]
-		f.Guard()
 		h.Apply(onPodNetwork(agenttest.PausedWeb("busybox:1")))
 		h.Apply(onPodNetwork(agenttest.PausedWeb("busybox:2")))
 		revision := agenttest.InLoop(h.Host, func() string { return specs.CurrentRevision(h.Loop.Specs.Entries[agenttest.Web].Revisions) })

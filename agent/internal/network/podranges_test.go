@@ -69,7 +69,6 @@ func createClusterCIDR(h *agenttest.FleetHost, name, ranges string) error {
 
 func TestFleetWithoutRangesWritesNothing(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		f.Guard()
 		f.Add("plain", false)
 		f.Within(time.Minute, "all are ready", f.AllReady)
 		f.Hosts[0].Label("plain", "zone", "a")
@@ -90,7 +89,6 @@ func TestAdminSetsPodRanges(t *testing.T) {
 		f.Within(time.Minute, "all are ready", f.AllReady)
 		agenttest.ExpectErrorText(t, setPodRange(one, "plain", "10.244.1.0/24"), "picket finish-upgrade")
 		agenttest.ExpectErrorText(t, createClusterCIDR(one, "pods", "ipv4: 10.244.0.0/16"), "picket finish-upgrade")
-		f.Guard()
 		agenttest.ExpectErrorText(t, setPodRange(one, "plain", "10.244.1.0/24"), "")
 		expectRanges(f, 1, time.Minute)
 		if spec := plain.OwnNode().Spec; spec.PodCIDR != "10.244.1.0/24" {
@@ -132,7 +130,6 @@ func TestAdminSetsPodRanges(t *testing.T) {
 
 func TestDoorsAssignPodRanges(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
-		f.Guard()
 		f.Hosts[2].File("/etc/picket/manifests.d/pods.yaml", clusterCIDR("pods", `ipv4: 10.244.0.0/26, ipv6: "fd00::/120"`))
 		before := expectRanges(f, 3, 15*time.Second)
 		if !strings.Contains(before["host-01"], "/28,fd00::") {
@@ -177,7 +174,6 @@ func TestDoorsAssignPodRanges(t *testing.T) {
 func TestHostThatGivesWayReportsIt(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, two := f.Hosts[0], f.Hosts[1]
-		f.Guard()
 		setAddress := func(ip string) {
 			agenttest.ExpectErrorText(t, two.Do(func() error {
 				two.Loop.PodRanges.InterfaceAddrs = func() ([]net.Addr, error) {
@@ -227,7 +223,6 @@ func TestPodRangesOfAbsentHosts(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		door := f.Hosts[0]
-		f.Guard()
 		door.Apply(clusterCIDR("pods", "ipv4: 10.244.0.0/26"))
 		leaver, spot := f.Add("leaver", false), f.AddEphemeral("spot", 2*time.Hour)
 		before := expectRanges(f, 3, time.Minute)
@@ -256,14 +251,12 @@ func TestPodRangesOfAbsentHosts(t *testing.T) {
 func TestPodRangesAreRestored(t *testing.T) {
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		h := f.Hosts[0]
-		f.Guard()
 		agenttest.ExpectErrorText(t, setPodRange(h, "host-01", "10.244.7.0/24"), "")
 		h.Apply(clusterCIDR("pods", "ipv4: 10.244.0.0/16"))
 		file := h.Backup()
 		h.Kill()
 		h.Wipe()
 		h.Boot()
-		f.Guard()
 		if outcomes, told := h.Restore(file.Objects, backup.Options{}); told != "" {
 			t.Errorf("%v: %s", outcomes, told)
 		}
@@ -276,7 +269,6 @@ func TestPodRangesAreRestored(t *testing.T) {
 
 func TestPodRangesThroughTheAPI(t *testing.T) {
 	agenttest.WithClients(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-		f.Guard()
 		const node, pools = "/api/v1/nodes/host-01", "/apis/networking.x-k8s.io/v1/clustercidrs"
 		admin, patch := agenttest.NewRawClient(t, f), []byte(`{"spec":{"podCIDR":"10.244.7.0/24"}}`)
 		operator := agenttest.RawClient{T: t, Host: f.Hosts[0], HTTP: f.Caller(pki.User{Name: "otto", Role: pki.Operator}).HTTP}
@@ -306,7 +298,6 @@ func TestPodRangesOfALargeFleet(t *testing.T) {
 	}
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		h := f.Hosts[0]
-		f.Guard()
 		h.After(time.Minute)
 		agenttest.ExpectErrorText(t, h.Do(func() error {
 			for i := range size - 1 {
@@ -334,7 +325,6 @@ func TestPodRangesOfALargeFleet(t *testing.T) {
 func TestLostPodRangesAreReplacedLater(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, two := f.Hosts[0], f.Hosts[1]
-		f.Guard()
 		f.Net.Partition([]string{"host-01"}, []string{"host-02"})
 		agenttest.ExpectErrorText(t, setPodRange(one, "host-01", "10.244.0.0/28"), "")
 		time.Sleep(time.Second)
@@ -363,7 +353,6 @@ func TestSkippedPodRangesWaitForTheUpgrade(t *testing.T) {
 		if _, exists := h.Loop.Cache.Get(corev1.Resource("serviceaccounts"), "default", "web"); !exists || h.Loop.Cache.Len(clustercidr.Resource) > 0 {
 			t.Error("the ServiceAccount is missing, or the ClusterCIDR exists before the upgrade is finished")
 		}
-		f.Guard()
 		consumer.Keep([]string{path})
 		expectRanges(f, 1, time.Minute)
 	})

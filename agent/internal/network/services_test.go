@@ -165,7 +165,6 @@ func TestWhatAServiceRangeTurnsOn(t *testing.T) {
 func withServiceRange(t *testing.T, doors int, cidr string, test func(t *testing.T, f *agenttest.Fleet)) {
 	agenttest.WithFleet(t, doors, func(t *testing.T, f *agenttest.Fleet) {
 		defer f.Net.Heal() // so that connections can be closed
-		f.Within(time.Minute, "the upgrade can be finished", func() bool { _, err := f.Hosts[0].RaiseLevel(); return err == nil })
 		f.Hosts[0].Apply(serviceRange("a", cidr))
 		f.Within(time.Minute, "all doors have the range", func() bool {
 			return f.Everywhere(func(h *agenttest.FleetHost) bool { return h.Loop.Cache.Len(objects.ResourceServiceCIDRs) == 1 })
@@ -313,7 +312,6 @@ func TestRequestedAddressesAfterAPartition(t *testing.T) {
 // Helm patches or applies a Service, and replaces it with --force. Charts often have an empty clusterIP.
 func TestEveryKindOfUpdateKeepsTheClusterIP(t *testing.T) {
 	agenttest.WithClients(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-		f.Raise()
 		const path = "/api/v1/namespaces/default/services"
 		h, c := f.Hosts[0], agenttest.NewRawClient(t, f)
 		body := func(spec string) []byte { return agenttest.JSONOfYAML(t, agenttest.ServiceOf("web", spec)) }
@@ -340,7 +338,6 @@ func TestEveryKindOfUpdateKeepsTheClusterIP(t *testing.T) {
 
 func TestServicesFromFilesWaitForARange(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		f.Within(time.Minute, "the upgrade can be finished", func() bool { _, err := f.Hosts[0].RaiseLevel(); return err == nil })
 		text := agenttest.ServiceOf("web", "") + agenttest.ServiceOf("headless", "clusterIP: None")
 		for _, h := range f.Hosts {
 			h.File("dns.yaml", text)

@@ -66,7 +66,6 @@ func TestRestoreOfHashesThatCannotBeRecomputed(t *testing.T) {
 	var file backup.File
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		h := f.Hosts[0]
-		f.Raise()
 		for _, image := range []string{"busybox:1", "busybox:2", "busybox:1"} {
 			h.File("web.yaml", agenttest.WebOf(image, ""))
 		}

@@ -14,7 +14,7 @@ import (
 
 // The plain hosts survive the loss of all doors, and know the names and versions of Secrets whose content nobody has.
 func TestRestoreOfSecretsWhoseContentIsLost(t *testing.T) {
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		doors := f.Hosts[:2]
 		one := doors[0]
 		one.Apply(agenttest.LoginOf)

@@ -88,7 +88,6 @@ func TestCompactionOnOneHost(t *testing.T) {
 		if fleetlevel.Level7.EnabledAt(h.Loop.Fleet.Level()) || tombstones(h) != 6 {
 			t.Fatalf("%d tombstones at level %d", tombstones(h), h.Loop.Fleet.Level())
 		}
-		h.Loop.Fleet.RaiseLevel(fleetlevel.Known)
 		h.After(10 * time.Minute)
 		helmRevisions(h, 6, 20)
 		if stored := h.IsStored("ConfigMap/default/restored"); stored || tombstones(h) > 3 || !h.HasConfigMap("kept") {
@@ -106,7 +105,6 @@ func TestCompactionOnOneHost(t *testing.T) {
 		if !h.HasConfigMap("restored") || !h.HasConfigMap("filed") || !h.HasConfigMap("kept") {
 			t.Error("objects are missing after a restart")
 		}
-		h.Loop.Fleet.RaiseLevel(fleetlevel.Known)
 		h.LimitDeleted(2)
 		_ = h.Do(func() error { h.Loop.Compactor.Limits.ListSize = 100; return nil })
 		helmRevisions(h, 31, 40)
@@ -121,7 +119,6 @@ func TestLateHostsAfterCompaction(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, late, plain := f.Hosts[0], f.Hosts[1], f.Add("host-03", false)
 		f.Within(time.Minute, "all hosts are ready", f.AllReady)
-		f.Raise()
 		one.LimitDeleted(2)
 		for _, name := range []string{"deleted", "recreated", "edited", "rescued"} {
 			one.Apply(agenttest.NamedConfigMap(name, "1"))
@@ -170,7 +167,6 @@ func TestLateHostsAfterCompaction(t *testing.T) {
 func TestRestoredDiskAfterCompaction(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, two := f.Hosts[0], f.Hosts[1]
-		f.Raise()
 		one.LimitDeleted(2)
 		two.Apply(agenttest.NamedConfigMap("deleted", "1"))
 		two.Apply(agenttest.NamedConfigMap("kept", "1"))
@@ -205,7 +201,6 @@ func TestRestoredDiskAfterCompaction(t *testing.T) {
 func TestObjectsKnownOnlyFromTheList(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, late := f.Hosts[0], f.Hosts[1]
-		f.Raise()
 		one.LimitDeleted(2)
 		one.Apply(agenttest.WebWithSettings("busybox:1", ""))
 		f.Within(time.Minute, "the hosts agree", f.SameStores)
@@ -276,7 +271,6 @@ func TestCostOfDeletedObjects(t *testing.T) {
 }
 
 func measureRevisions(t *testing.T, h *agenttest.Host) {
-	h.Loop.Fleet.RaiseLevel(fleetlevel.Known)
 	measure := func() (heap, used, file float64) {
 		h.After(20 * time.Minute)
 		h.Loop.Cache.Expire() // a periodic task of the agent

@@ -63,7 +63,6 @@ func TestConventionalDropsAreQuiet(t *testing.T) {
 		c.ExpectWarnings(agenttest.ByStrategic, web, "spec: {template: {spec: {serviceAccountName: default}}}")
 		c.ExpectWarnings(agenttest.ByStrategic, web, "spec: {template: {spec: {serviceAccount: other}}}", "spec.template.spec.serviceAccount")
 
-		f.Raise()
 		c.ExpectWarnings(http.MethodPost, secrets, "{metadata: {name: a}, data: {a: YQ==}, stringData: {b: b}}")
 		c.ExpectWarnings(agenttest.ByMerge, secrets+"/a", "stringData: {a: c}")
 		c.ExpectWarnings(agenttest.ByMerge, secrets+"/a", "{data: {a: YQ==}, stringData: {a: d}}", "data[a]")

@@ -58,7 +58,6 @@ var serverMetadata = strings.Fields("name namespace uid resourceVersion generati
 func TestNoFieldIsDroppedInSilence(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	agenttest.WithClients(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-		f.Raise()
 		f.Hosts[0].After(time.Minute) // until the host accepts new Leases
 		_, lists, err := f.Client(f.Hosts[0], pki.Admin).Discovery().ServerGroupsAndResources()
 		if err != nil {

@@ -189,7 +189,6 @@ func TestPodsHandOverALease(t *testing.T) {
 	for name, timing := range map[string]electionTiming{"default": defaultTiming, "short": shortTiming} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.WithLeasePods(t, 1, kubeVIPVerbs, func(t *testing.T, f *agenttest.Fleet) {
-				f.Guard()
 				first, second := f.Hosts[1], f.Hosts[2]
 				e, stop := electPods(f, timing, first, second)
 				defer stop()
@@ -217,7 +216,6 @@ func TestPodsHandOverALease(t *testing.T) {
 func TestPodLeasesWhenTheKeeperChanges(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *agenttest.Fleet) {
-		f.Guard()
 		keeper, plain := f.Hosts[0], f.Hosts[3]
 		e, stop := electPods(f, defaultTiming, keeper, plain)
 		f.Isolate(keeper.Config.Node.Name)
@@ -241,7 +239,6 @@ func TestPodLeasesWhenTheKeeperChanges(t *testing.T) {
 // A host that is cut off notices the failure of one door after the other. Its leader must not wait for the next door before it steps down.
 func TestRequestsFailQuicklyAtTheNextKeeper(t *testing.T) {
 	agenttest.WithLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *agenttest.Fleet) {
-		f.Guard()
 		plain := f.Hosts[3]
 		leases := plain.PodClient().CoordinationV1().Leases("default")
 		f.Net.Drop(func(x clustertest.Traffic) bool { return x.Port == 9746 && (x.From == "host-04" || x.To == "host-04") })
@@ -264,7 +261,6 @@ func TestPodLeaderElectionInTrouble(t *testing.T) {
 	for name, timing := range map[string]electionTiming{"default": defaultTiming, "short": shortTiming} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.WithLeasePods(t, 3, kubeVIPVerbs, func(t *testing.T, f *agenttest.Fleet) {
-				f.Guard()
 				e, stop := electPods(f, timing, f.Hosts...)
 				defer stop()
 				random := rand.New(rand.NewPCG(1, 2))
@@ -298,7 +294,6 @@ func TestPodLeaderElectionInTrouble(t *testing.T) {
 // The keeper checks the requests that a host relays, whatever that host has checked.
 func TestKeeperChecksRelayedRequests(t *testing.T) {
 	agenttest.WithLeasePods(t, 1, "get, update, create", func(t *testing.T, f *agenttest.Fleet) {
-		f.Guard()
 		audit, door := &lineCounter{}, f.Hosts[0]
 		f.Audit = slog.New(slog.NewTextHandler(audit, nil))
 		door.Kill()

@@ -27,7 +27,7 @@ func addOfLevel(f *agenttest.Fleet, name string, door bool, level uint) *agentte
 }
 
 func TestFirstSecretOfANewFleetIsProtected(t *testing.T) {
-	agenttest.WithNewFleet(t, fleetlevel.Known, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
 		door, plain := f.Add("host-01", true), f.Add("host-02", false)
 		f.Within(time.Minute, "both are ready", f.AllReady)
 		door.Apply(agenttest.LoginOf)
@@ -45,7 +45,7 @@ func TestFirstSecretOfANewFleetIsProtected(t *testing.T) {
 }
 
 func TestDoorsThatStartTogetherCreateOneHashKey(t *testing.T) {
-	agenttest.WithNewFleet(t, fleetlevel.Known, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
 		f.Net.SetFaults(clustertest.Faults{Delay: 20 * time.Millisecond})
 		f.Hosts = []*agenttest.FleetHost{f.Prepare("host-01", true), f.Prepare("host-02", true)}
 		for i, h := range f.Hosts {
@@ -77,7 +77,7 @@ func TestInitialLevel(t *testing.T) {
 		"a host of the first release":        {fleetlevel.Known, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			agenttest.WithNewFleet(t, c.mark, func(t *testing.T, f *agenttest.Fleet) {
+			agenttest.WithFleetAt(t, c.mark, 0, func(t *testing.T, f *agenttest.Fleet) {
 				addOfLevel(f, "host-02", false, c.otherHost) // first, because a door chooses the level when it starts
 				door := f.Add("host-01", true)
 				time.Sleep(time.Minute)
@@ -92,7 +92,7 @@ func TestInitialLevel(t *testing.T) {
 
 // The certificates were created by a newer picket than the hosts ran.
 func TestFleetWithObjectsKeepsItsDayToDowngrade(t *testing.T) {
-	agenttest.WithNewFleet(t, fleetlevel.Known, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
 		door := addOfLevel(f, "host-01", true, 0)
 		door.Apply(agenttest.LoginOf)
 		door.Becomes(fleetlevel.Known)
@@ -104,7 +104,7 @@ func TestFleetWithObjectsKeepsItsDayToDowngrade(t *testing.T) {
 }
 
 func TestIgnoredRestrictedLabelIsReported(t *testing.T) {
-	agenttest.WithNewFleet(t, fleetlevel.Known, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
 		const label = nodes.RestrictedPrefix + "zone"
 		door := f.Add("host-01", true)
 		door.Apply(agenttest.LoginOf)
@@ -132,7 +132,7 @@ func TestIgnoredRestrictedLabelIsReported(t *testing.T) {
 // Doors that start a fleet at the same time choose different keys for the versions of Secrets, so one file gives them different versions.
 func TestDoorsApplyTheSameSecretToANewFleet(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	agenttest.WithNewFleet(t, fleetlevel.Known, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
 		for _, name := range []string{"host-01", "host-02", "host-03"} {
 			f.Hosts = append(f.Hosts, f.Prepare(name, true))
 		}

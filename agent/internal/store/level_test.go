@@ -184,7 +184,7 @@ func runsLater(f *agenttest.Fleet) {
 	}
 	f.Within(time.Minute, "all are of a later release", f.AllReady)
 	f.RunWeb(int32(len(f.Hosts)))
-	f.Guard()
+	f.FinishUpgrade()
 }
 
 // A host comes back with a release that is older than the fleet: it says so and leaves alone what runs, and the fleet goes on without it.

@@ -69,7 +69,6 @@ func TestLeasesOfPods(t *testing.T) {
 		leases, onDoor := plain.Leases("default"), f.Hosts[0].PodClient().CoordinationV1().Leases("default")
 		_, err := leases.List(ctx, metav1.ListOptions{})
 		wantLeaseError(t, err, apierrors.IsServiceUnavailable, "picket finish-upgrade")
-		f.Guard()
 		time.Sleep(30 * time.Second)
 
 		created, err := leases.Create(ctx, leaseNamed("l"), metav1.CreateOptions{})

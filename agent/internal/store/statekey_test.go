@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
@@ -29,9 +28,6 @@ func withLogin(t *testing.T, f func(t *testing.T, h *agenttest.Host)) {
 		h.After(time.Minute)
 		if !showsLogin(h) {
 			t.Fatal("the Secret is not on the disk at first: the test shows nothing")
-		}
-		if err := h.Do(func() error { return h.Loop.Levels.UpgradeFormatLevel(fleetlevel.Known, "ana") }); err != nil {
-			t.Fatal(err)
 		}
 		h.After(15 * time.Minute)
 		f(t, h)
@@ -184,7 +180,6 @@ func TestAStateKeyThatOthersCanRead(t *testing.T) {
 // In a fleet the other hosts give back what a host cannot decrypt.
 func TestAStateKeyIsLostInAFleet(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		f.Raise()
 		one := f.Hosts[0]
 		for i := range 300 { // so that it does not come along with others
 			one.Apply(fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: c%d}}", i))
@@ -203,13 +198,9 @@ func TestAStateKeyIsLostInAFleet(t *testing.T) {
 // What a host by itself has encrypted goes with it into a fleet, if its key is there.
 func TestEncryptedSecretsGoIntoAFleet(t *testing.T) {
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-		f.Raise()
 		h := f.Prepare("host-02", true)
 		agenttest.Certify(t, h.Config, nil)
 		h.Host.Boot()
-		if err := h.Do(func() error { return h.Loop.Levels.UpgradeFormatLevel(fleetlevel.Known, "ana") }); err != nil {
-			t.Fatal(err)
-		}
 		h.Apply(agenttest.LoginOf)
 		h.Stop()
 		key := agenttest.MustRead(t, wiring.GeneratedStateKey(h.Config))

@@ -21,7 +21,6 @@ func TestUnprotectedSecretFromAFile(t *testing.T) {
 		h.File("/m/web.yaml", agenttest.WebOf("busybox", ""))
 		h.File("/m/login.yaml", agenttest.LoginOf)
 		h.File("/m/again.yaml", agenttest.LoginOf) // writes nothing
-		f.Raise()
 		h.File("/m/other.yaml", agenttest.OtherLogin)
 		if got := h.EventsOf("SecretUnprotected"); len(got) != 1 || !strings.Contains(got[0], "/m/login.yaml: wrote secret/default/login") || !strings.Contains(got[0], "picket finish-upgrade") {
 			t.Errorf("the warnings are %q", got)
@@ -66,7 +65,6 @@ func TestUnprotectedSecretFromABackup(t *testing.T) {
 		}
 		for _, protected := range []bool{false, true} {
 			if protected {
-				f.Raise()
 			}
 			if err := h.Delete(objects.ResourceSecrets, "default", "login"); err != nil {
 				t.Fatal(err)

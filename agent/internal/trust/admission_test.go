@@ -264,7 +264,6 @@ func TestAnExistingFleetNeedsLevel7ForTokens(t *testing.T) {
 		if info := f.Info(); !strings.Contains(info.Problem, "Run: picket finish-upgrade") || !strings.Contains(info.PlainProblem, "picket pki renewer --admit") {
 			t.Errorf("%+v", info)
 		}
-		f.Guard()
 		if info := f.Info(); info.Problem != "" {
 			t.Errorf("%+v", info)
 		}

@@ -22,7 +22,7 @@ import (
 
 // withGuardedPlainHost runs three doors and the plain host host-04, with their APIs.
 func withGuardedPlainHost(t *testing.T, test func(t *testing.T, f *agenttest.Fleet, root *agenttest.Caller)) {
-	agenttest.WithGuardedFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		f.Add("host-04", false)
 		f.Within(time.Minute, "all are ready", f.AllReady)
 		time.Sleep(10 * time.Second)
@@ -106,7 +106,7 @@ func TestRevocationOnHostsThatCannotSave(t *testing.T) {
 // A host that cannot save lacks more objects than fit into one message. That does not keep a revocation from it.
 func TestRevocationOvertakesObjectsThatCannotBeSaved(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithGuardedFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, full := f.Hosts[0], f.Hosts[1]
 		root, ana := f.Caller(pki.User{Name: "root", Role: pki.Admin}), f.Caller(pki.User{Name: "ana", Role: pki.Admin})
 		full.Kill()
@@ -127,7 +127,7 @@ func TestRevocationOvertakesObjectsThatCannotBeSaved(t *testing.T) {
 
 func TestRevocationThroughADoorThatCannotSave(t *testing.T) {
 	for hosts, want := range map[int]string{1: "NotDurable:", 3: "NotSaved:"} {
-		agenttest.WithGuardedFleet(t, hosts, func(t *testing.T, f *agenttest.Fleet) {
+		agenttest.WithFleet(t, hosts, func(t *testing.T, f *agenttest.Fleet) {
 			root, ana := f.Caller(pki.User{Name: "root", Role: pki.Admin}), f.Caller(pki.User{Name: "ana", Role: pki.Admin})
 			f.Hosts[0].RejectStateWrites()
 			warnings, causes := withdraws(root, f.Hosts[0], http.MethodPost, pathRevocations+"/serial/"+pki.Serial(ana.Cert))
@@ -217,7 +217,6 @@ func TestOlderDoorsConfirm(t *testing.T) {
 		older.Becomes(uint(fleetlevel.Level6))
 		f.Within(time.Minute, "all are ready", f.AllReady)
 		time.Sleep(10 * time.Second)
-		f.Guard()
 		root := f.Caller(pki.User{Name: "root", Role: pki.Admin})
 		for path, method := range map[string]string{pathRevocations + "/user/ana": http.MethodPost, pathNodes + "/host-04": http.MethodDelete} {
 			if warnings, _ := withdraws(root, one, method, path); warnings != "" {

@@ -23,7 +23,6 @@ import (
 func withEphemeralFleet(t *testing.T, doors int, run func(t *testing.T, f *agenttest.Fleet)) {
 	t.Helper()
 	agenttest.WithFleet(t, doors, func(t *testing.T, f *agenttest.Fleet) {
-		f.Guard()
 		f.RunWeb(int32(doors))
 		run(t, f)
 	})

@@ -43,7 +43,6 @@ func withManagedFleet(t *testing.T, names []string, test func(t *testing.T, f *m
 			f.join(name)
 		}
 		f.Within(time.Minute, "all are ready", f.AllReady)
-		f.Guard()
 		f.Hosts[0].Apply(agenttest.WebOf("busybox", ""))
 		f.settle("the fleet runs")
 		test(t, f)

@@ -62,9 +62,6 @@ func TestTheFleetRenewsCertificates(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		dir := renewing(f)
-		if _, err := f.Hosts[0].RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
 		files := map[string]string{}
 		for _, h := range f.Hosts {
 			files[h.Config.Node.Name] = agenttest.ReadText(t, filepath.Join(h.Config.API.PKI, pki.FileHost)) + agenttest.ReadText(t, filepath.Join(h.Config.API.PKI, pki.FileHostKey))
@@ -128,9 +125,6 @@ func TestRenewalWaitsForTrust(t *testing.T) {
 		renewing(f)
 		late := f.Hosts[1]
 		if err := os.WriteFile(filepath.Join(late.Config.API.PKI, pki.FileCA), before, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := f.Hosts[0].RaiseLevel(); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(25 * time.Minute)

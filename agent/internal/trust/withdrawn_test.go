@@ -25,7 +25,6 @@ import (
 // The Report of the earlier installation has a higher generation, and the new one never receives it: its certificate was replaced.
 func TestAReinstalledHostReplacesItsReport(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		f.Guard()
 		door, old := f.Hosts[0], f.Hosts[1]
 		for i := range 10 {
 			old.Loop.Hosts.ReportProblem(t.Context(), condition.RestartNeeded, "Changed", fmt.Sprint("change ", i))
@@ -85,7 +84,7 @@ const (
 )
 
 func TestRevokedUsers(t *testing.T) {
-	agenttest.WithGuardedFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		one, three := f.Hosts[0], f.Hosts[2]
 		root, ana, other := f.Caller(pki.User{Name: "root", Role: pki.Admin}), f.Caller(pki.User{Name: "ana", Role: pki.Admin}), f.Caller(pki.User{Name: "ana", Role: pki.Viewer})
 		for _, h := range f.Hosts {
@@ -150,7 +149,7 @@ func TestRevokedUsers(t *testing.T) {
 
 // The machine that makes the new certificate has a clock behind that of the door that revoked the old ones: both answers tell when it will do.
 func TestRevokedByAClockThatIsAhead(t *testing.T) {
-	agenttest.WithGuardedFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, two := f.Hosts[0], f.Hosts[1]
 		ahead := time.Now().UTC().Add(5 * time.Minute).Truncate(time.Second)
 		w, err := objects.NewRevocation(pki.Revocation{User: "ana", Time: ahead})
@@ -196,7 +195,7 @@ func TestRevokeBeforeAllHostsKnowIt(t *testing.T) {
 }
 
 func TestExpiredUser(t *testing.T) {
-	agenttest.WithGuardedFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		ana := f.Caller(pki.User{Name: "ana", Role: pki.Viewer, Validity: time.Minute})
 		watch := watches(ana, f.Hosts[0])
 		f.Within(time.Hour, "the watch ends", isOver(watch))
@@ -212,7 +211,7 @@ func TestExpiredUser(t *testing.T) {
 // A host that was cut off learns what it missed before it answers; while it is alone it answers.
 func TestAHostThatWasCutOffLearnsOfRevocations(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithGuardedFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		one, three := f.Hosts[0], f.Hosts[2]
 		root, ana := f.Caller(pki.User{Name: "root", Role: pki.Admin}), f.Caller(pki.User{Name: "ana", Role: pki.Viewer})
 		f.Net.Partition([]string{"host-03"}, []string{"host-01", "host-02", "laptop"})
@@ -242,7 +241,7 @@ func TestAHostThatWasCutOffLearnsOfRevocations(t *testing.T) {
 
 // A door renews its certificate: its objects are signed anew, nothing restarts, and the old certificate is worth nothing.
 func TestARenewedCertificate(t *testing.T) {
-	agenttest.WithGuardedFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		f.RunWeb(3)
 		one, two := f.Hosts[0], f.Hosts[1]
 		one.Apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a: b}}")
@@ -286,7 +285,7 @@ func TestARenewedCertificate(t *testing.T) {
 // An update that has halted stays halted when the door that wrote its DaemonSet signs it anew.
 func TestAHaltedUpdateIsSignedAnew(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	agenttest.WithGuardedFleet(t, 5, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 5, func(t *testing.T, f *agenttest.Fleet) {
 		f.RunWeb(5)
 		one, four, five := f.Hosts[0], f.Hosts[3], f.Hosts[4]
 		one.Fake.SetFail("start ", errors.New("exec format error"))
@@ -310,7 +309,7 @@ func TestAHaltedUpdateIsSignedAnew(t *testing.T) {
 // Objects are signed anew some days before their signer's certificate ends.
 func TestObjectsOutliveTheirSigner(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	agenttest.WithGuardedFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		three := f.Hosts[2]
 		pair, err := f.Authority.IssueHost(pki.Host{Node: "host-03", Door: true, Validity: signer.ResignBefore + time.Hour}, time.Now())
 		if err == nil {

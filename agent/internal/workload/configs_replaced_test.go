@@ -37,7 +37,7 @@ func undoByAPI(f *agenttest.Fleet, h *agenttest.FleetHost) string {
 func TestOneApplyAddsRestartOnConfigAndABadConfigMap(t *testing.T) {
 	longtest.SkipIfShort(t)
 	for _, image := range []string{"busybox:1", "busybox:2"} {
-		agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+		agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 			one, two, canary, spared := f.Hosts[0], f.Hosts[1], f.Hosts[2], f.Hosts[3]
 			one.Apply(shipConfig("first") + webWithConfig("busybox:1", ""))
 			one.After(time.Minute)
@@ -64,7 +64,7 @@ func TestOneApplyAddsRestartOnConfigAndABadConfigMap(t *testing.T) {
 }
 
 func TestAnAnnotationAfterAnEditKeepsNewerPods(t *testing.T) {
-	withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) {
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(shipConfig("a"))
 		h.After(time.Second)
 		h.Apply(shipConfig("b") + webWithConfig("busybox:1", ""))
@@ -104,7 +104,6 @@ func TestAnUndoToARevisionFromBeforeTheUpgrade(t *testing.T) {
 			}
 			h.Apply(webWithConfig("busybox:2", onConfig))
 			id := expectConfig(h.Host, "2/"+second+"/"+second)
-			f.Raise()
 			if expectConfig(h.Host, "2/"+second+"/"+second) != id || !h.FleetStatus().OK {
 				t.Fatalf("the upgrade has restarted the container, or reports %v", h.FleetStatus().Problems)
 			}
@@ -123,7 +122,7 @@ func TestAnUndoToARevisionFromBeforeTheUpgrade(t *testing.T) {
 
 func TestChangesOfContents(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, plain := f.Hosts[0], f.Hosts[3]
 		config := func(text, rest string) string { return strings.Replace(shipConfig(text), "}}\n", rest+"}\n", 1) }
 		long := strings.Repeat("same\n", 20_000)

@@ -37,7 +37,7 @@ func awaitSnapshots(f *agenttest.Fleet, n int) {
 // With a copy for each DaemonSet, the ninth edit would exceed the quota.
 func TestManyDaemonSetsShareALargeConfigMap(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) {
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		edit := func(n int) {
 			h.Apply(strings.Replace(shipConfig(fmt.Sprint(n)), " data: {", " binaryData: {large: "+strings.Repeat("x", 220<<10)+"}, data: {", 1))
 			h.After(5 * time.Second)
@@ -61,7 +61,7 @@ func TestManyDaemonSetsShareALargeConfigMap(t *testing.T) {
 
 func TestFinishingTheUpgradeMergesSnapshots(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, false, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, plain, late := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		setLevel(door.Host, fleetlevel.Level8)
 		door.Apply(shipConfig("a") + sharerOn("web", "host-03") + sharerOn("other", "elsewhere"))
@@ -72,7 +72,6 @@ func TestFinishingTheUpgradeMergesSnapshots(t *testing.T) {
 		id := expectConfig(plain.Host, "1/a/a")
 		awaitSnapshots(f, 4)
 
-		f.Raise()
 		awaitSnapshots(f, 2)
 		if expectConfig(plain.Host, "1/a/a") != id {
 			t.Error("finishing the upgrade has restarted the container")
@@ -119,7 +118,7 @@ func TestBackupsOfSnapshotsAcrossLevels(t *testing.T) {
 		shared = h.Backup()
 	})
 	for _, file := range []backup.File{separate, shared} {
-		withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) {
+		agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 			daemonSets := slices.IndexFunc(file.Objects, func(o backup.Object) bool { return strings.HasPrefix(o.Key, "DaemonSet/") })
 			for _, request := range [][]backup.Object{file.Objects[:daemonSets], file.Objects[daemonSets:]} {
 				if _, refused := h.Restore(request, backup.Options{}); refused != "" {

@@ -16,7 +16,6 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
@@ -105,18 +104,9 @@ func snapshots(h *agenttest.Host) (all, readable int) {
 	return all, readable
 }
 
-func withUpgradedHost(t *testing.T, f func(t *testing.T, h *agenttest.Host)) {
-	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		if err := h.Do(func() error { return h.Loop.Levels.UpgradeFormatLevel(fleetlevel.Known, "tester") }); err != nil {
-			t.Fatal(err)
-		}
-		f(t, h)
-	})
-}
-
 func TestAConfigMapFollowsTheWaves(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, canary, plain := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 		door.Apply(shipConfig("a") + webWithConfig("busybox:1", onConfigHeld))
 		id := expectConfig(plain.Host, "1/a/a")
@@ -139,7 +129,7 @@ func TestAConfigMapFollowsTheWaves(t *testing.T) {
 }
 
 func TestUndoRestoresTemplateAndConfigMapTogether(t *testing.T) {
-	withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) {
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
 		expectConfig(h, "1/a/a")
 		h.Apply(shipConfig("b"))
@@ -191,7 +181,7 @@ func TestAbsentConfigMaps(t *testing.T) {
 		}
 	}
 	t.Run("optional", func(t *testing.T) {
-		withUpgradedHost(t, func(_ *testing.T, h *agenttest.Host) {
+		agenttest.WithHost(t, func(_ *testing.T, h *agenttest.Host) {
 			h.Apply(strings.ReplaceAll(webWithConfig("busybox:1", onConfig), "{name: ship}", "{name: ship, optional: true}"))
 			expectConfig(h, "1//")
 			h.Apply(shipConfig("a"))
@@ -205,7 +195,7 @@ func TestAbsentConfigMaps(t *testing.T) {
 		})
 	})
 	t.Run("required", func(t *testing.T) {
-		withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) {
+		agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 			h.Apply(webWithConfig("busybox:1", onConfigHeld)) // the host is no canary
 			expectConfig(h, "0 containers")
 			h.Apply(shipConfig("a"))
@@ -223,7 +213,7 @@ func TestAbsentConfigMaps(t *testing.T) {
 }
 
 func TestTheConfigAnnotationRestartsNothing(t *testing.T) {
-	withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) {
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(shipConfig("a") + webWithConfig("busybox:1", ""))
 		id := expectConfig(h, "1/a/a")
 		if h.Apply(webWithConfig("busybox:1", onConfig)); expectConfig(h, "1/a/a") != id {
@@ -243,7 +233,7 @@ func TestTheConfigAnnotationRestartsNothing(t *testing.T) {
 
 func TestSnapshotsAreDeletedAndReturn(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, plain, other := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		text := strings.Replace(webWithConfig("busybox:1", onConfig), "spec:\n", "spec:\n  revisionHistoryLimit: 1\n", 1)
 		door.Apply(shipConfig("a") + strings.Replace(text, "hostNetwork: true", "hostNetwork: true\n      nodeName: host-03", 1))
@@ -272,7 +262,7 @@ func TestSnapshotsAreDeletedAndReturn(t *testing.T) {
 
 func TestConcurrentChangesOfConfigMapAndTemplate(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		one, two := f.Hosts[0], f.Hosts[1]
 		one.Apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
 		expectConfig(one.Host, "1/a/a")
@@ -293,7 +283,7 @@ func TestConcurrentChangesOfConfigMapAndTemplate(t *testing.T) {
 
 func TestAConfigMapOfAnOverrideRestartsOnlyItsPods(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, user := f.Hosts[0], f.Hosts[2]
 		const override = `[{nodes: "kubernetes.io/hostname=host-03", spec: {volumes: [{name: c, configMap: {name: own}}]}}]`
 		own := func(value string) string { return strings.Replace(shipConfig(value), "ship", "own", 1) }
@@ -313,7 +303,7 @@ func TestAConfigMapOfAnOverrideRestartsOnlyItsPods(t *testing.T) {
 
 func TestABackupHasTheSnapshots(t *testing.T) {
 	var file backup.File
-	withUpgradedHost(t, func(_ *testing.T, h *agenttest.Host) {
+	agenttest.WithHost(t, func(_ *testing.T, h *agenttest.Host) {
 		h.Apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
 		expectConfig(h, "1/a/a")
 		h.Apply(shipConfig("b"))
@@ -321,7 +311,7 @@ func TestABackupHasTheSnapshots(t *testing.T) {
 		undoWeb(h)
 		file = h.Backup()
 	})
-	withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) {
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		for _, want := range []backup.Outcome{backup.Restored, backup.Unchanged} {
 			if outcomes, refused := h.Restore(file.Objects, backup.Options{}); outcomes[want] != 2 || len(outcomes) != 1 {
 				t.Fatal(outcomes, refused)
@@ -330,19 +320,19 @@ func TestABackupHasTheSnapshots(t *testing.T) {
 			expectConfig(h, "1/a/a")
 		}
 	})
-	withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) { // a ConfigMap that is missing was not deleted
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) { // a ConfigMap that is missing was not deleted
 		h.Restore(slices.DeleteFunc(slices.Clone(file.Objects), func(o backup.Object) bool { return o.Key == "ConfigMap/default/ship" }), backup.Options{})
 		if expectConfig(h, "1/a/a"); outdatedConfig(h).Reason != "EarlierContents" {
 			t.Errorf("%+v", outdatedConfig(h))
 		}
 	})
-	withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) { // a snapshot that is missing is not replaced by the live content
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) { // a snapshot that is missing is not replaced by the live content
 		h.Restore(slices.DeleteFunc(slices.Clone(file.Objects), func(o backup.Object) bool { return objects.IsSnapshotKey(o.Key) }), backup.Options{})
 		if expectConfig(h, "0 containers"); !strings.Contains(fmt.Sprint(h.EventsOf("FailedMount")), "picket rollout restart") {
 			t.Errorf("%q", h.EventsOf("FailedMount"))
 		}
 	})
-	withUpgradedHost(t, func(_ *testing.T, h *agenttest.Host) { // the manifest files were faster
+	agenttest.WithHost(t, func(_ *testing.T, h *agenttest.Host) { // the manifest files were faster
 		h.Apply(shipConfig("b") + webWithConfig("busybox:1", onConfig))
 		expectConfig(h, "1/b/b")
 		h.Restore(file.Objects, backup.Options{Replace: true})
@@ -357,7 +347,7 @@ func TestABackupHasTheSnapshots(t *testing.T) {
 
 func TestAFullQuotaAllowsAnUndo(t *testing.T) {
 	longtest.SkipUnlessSoak(t)
-	withUpgradedHost(t, func(t *testing.T, h *agenttest.Host) {
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
 		expectConfig(h, "1/a/a")
 		h.Apply(shipConfig("b"))
@@ -385,7 +375,6 @@ func TestAFullQuotaAllowsAnUndo(t *testing.T) {
 
 func TestAChangedConfigMapKeepsTheImage(t *testing.T) {
 	agenttest.WithTags(t, 1, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
-		f.Raise()
 		h := f.Hosts[0]
 		imageWith := func(value string) string {
 			tags.Move("busybox:latest", value)
@@ -405,7 +394,7 @@ func TestAChangedConfigMapKeepsTheImage(t *testing.T) {
 // After an undo, the revision needs no waves, but its next Secret does.
 func TestASecretFollowsTheWavesAfterAnUndo(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, canary := f.Hosts[0], f.Hosts[1]
 		text := strings.Replace(webWithConfig("busybox:1", onConfigHeld), "envFrom: [", "envFrom: [{secretRef: {name: login}}, ", 1)
 		door.Apply(agenttest.LoginOf + "\n---\n" + shipConfig("a") + text)
@@ -431,7 +420,7 @@ func TestASecretFollowsTheWavesAfterAnUndo(t *testing.T) {
 }
 
 func TestAnotherConfigMapDoesNotRepeatAnUndoneChange(t *testing.T) {
-	withUpgradedHost(t, func(_ *testing.T, h *agenttest.Host) {
+	agenttest.WithHost(t, func(_ *testing.T, h *agenttest.Host) {
 		other := func(value string) string { return strings.Replace(shipConfig(value), "ship", "other", 1) }
 		h.Apply(shipConfig("a") + other("x") + strings.Replace(webWithConfig("busybox:1", onConfig), "configMap: {name: ship}", "configMap: {name: other}", 1))
 		expectConfig(h, "1/a/x")
@@ -445,7 +434,7 @@ func TestAnotherConfigMapDoesNotRepeatAnUndoneChange(t *testing.T) {
 
 func TestAnUndoOfAConfigMapSurvivesAMerge(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, true, func(_ *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(_ *testing.T, f *agenttest.Fleet) {
 		loser, winner := f.Hosts[0], f.Hosts[1]
 		loser.Apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
 		expectConfig(loser.Host, "1/a/a")

@@ -49,9 +49,6 @@ func TestOverridesNeedAFinishedUpgrade(t *testing.T) {
 			_, _, err := one.Loop.FileSync.WriteFile("/m/web.yaml", state.AppliedFile{}, one.Objects(text))
 			return err
 		}), "run picket finish-upgrade")
-		if _, err := one.RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
 		one.Apply(text)
 	})
 }
@@ -103,9 +100,6 @@ func TestOverridesStoredByAnEarlierRelease(t *testing.T) {
 			if value == overrideOfAllHosts { // writes that keep the template are accepted
 				one.Apply(strings.Replace(webAnnotatedWith("picket.io/overrides", value), "{name: web}", "{name: web, labels: {a: b}}", 1))
 			}
-			if _, err := one.RaiseLevel(); err != nil {
-				t.Fatal(err)
-			}
 			time.Sleep(time.Minute)
 			if now := ids(); now != before {
 				t.Errorf("the containers %s were replaced by %s", before, now)
@@ -139,7 +133,7 @@ func TestSecretMovedIntoAnOverride(t *testing.T) {
 	longtest.SkipIfShort(t)
 	const role = "node-restriction.kubernetes.io/role"
 	rotated := strings.ReplaceAll(agenttest.OtherLogin, "abracadabra", "rotated")
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, plain, db := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		onDelete := func(text string) string {
 			return strings.Replace(text, "\nspec:\n", "\nspec:\n  updateStrategy: {type: OnDelete}\n", 1)
@@ -158,7 +152,7 @@ func TestSecretMovedIntoAnOverride(t *testing.T) {
 		expectContainer(db.Host, "on the selected host", "busybox:1", "password=rotated")
 	})
 	for _, annotations := range []string{"", `picket.io/restart-on-config: "true"`} {
-		agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+		agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 			door, plain := f.Hosts[0], f.Hosts[2]
 			labelHost(f, "host-04", role, "db")
 			door.Apply(agenttest.OtherLogin + "\n---\n" + secretForRole(annotations, "!none"))
@@ -172,7 +166,7 @@ func TestSecretMovedIntoAnOverride(t *testing.T) {
 func TestRotationAfterARestrictedLabelHasChanged(t *testing.T) {
 	longtest.SkipIfShort(t)
 	const role, restarts = "node-restriction.kubernetes.io/role", `picket.io/restart-on-config: "true"`
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, former, db := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		labelHost(f, "host-03", role, "db")
 		labelHost(f, "host-04", role, "db")
@@ -210,7 +204,7 @@ func TestTemplateIsGrantedUntilTheUpgradeIsFinished(t *testing.T) {
 		if !grants.MayPull("host-02", image) {
 			t.Error("the template's image is not granted")
 		}
-		if f.Raise(); grants.MayPull("host-02", image) {
+		if grants.MayPull("host-02", image) {
 			t.Error("the template's image is still granted after the upgrade")
 		}
 	})

@@ -34,7 +34,7 @@ type protectedFleet struct {
 func withFleetToProtect(t *testing.T, test func(t *testing.T, f *protectedFleet)) {
 	t.Helper()
 	longtest.SkipIfShort(t)
-	agenttest.WithNewFleet(t, fleetlevel.Known, func(t *testing.T, fleet *agenttest.Fleet) {
+	agenttest.WithFleet(t, 0, func(t *testing.T, fleet *agenttest.Fleet) {
 		f := &protectedFleet{Fleet: fleet}
 		f.Audit = slog.New(slog.NewTextHandler(&f.log, nil))
 		for i := range 4 {

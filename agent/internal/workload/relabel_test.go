@@ -69,7 +69,6 @@ func applying(f *agenttest.Fleet, manifest string) func() {
 func withUpgradedWeb(t *testing.T, test func(t *testing.T, f *agenttest.Fleet)) {
 	t.Helper()
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
-		f.Raise()
 		f.RunWeb(3)
 		test(t, f)
 	})
@@ -114,7 +113,6 @@ func TestTheNextRevisionReplacesAPodForOtherLabels(t *testing.T) {
 
 func TestAMovedTagChangesThePod(t *testing.T) {
 	agenttest.WithTags(t, 3, func(_ *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
-		f.Raise()
 		tags.Move("busybox:latest", "1")
 		tags.Move("busybox:2", "2")
 		f.Hosts[0].Apply(agenttest.WebOf("busybox:latest", ""))
@@ -131,7 +129,6 @@ func TestAReplacedLocalImageChangesThePod(t *testing.T) {
 		"Never": (*runtimetest.Fake).SetPresent, "IfNotPresent": (*runtimetest.Fake).SetArchive,
 	} {
 		agenttest.WithTags(t, 3, func(_ *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
-			f.Raise()
 			tags.Move("busybox:1", "of the registry")
 			for _, h := range f.Hosts {
 				set(h.Fake, "busybox:1", first)

@@ -27,9 +27,6 @@ spec:
 		if err := f.Hosts[0].TryApply(once); err == nil || !strings.Contains(err.Error(), "finish-upgrade") {
 			t.Fatalf("before the upgrade is finished: %v", err)
 		}
-		if _, err := f.Hosts[0].RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
 		f.Hosts[0].Apply(once)
 		time.Sleep(time.Minute)
 		f.ExpectNoProblem(time.Second)

@@ -13,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/yaml"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/filemerge"
@@ -53,7 +52,7 @@ func patchedManifest(t *testing.T, template string) (sent *appsv1.DaemonSet, tex
 // kubectl and manifest files compute their deletions from the failed manifest, but apply them to the restored template.
 func TestEveryPatchDirectiveAppliesToARestoredTemplate(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithNewFleet(t, fleetlevel.Known, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
 		m := agenttest.NewModelFleet(f)
 		door := m.Prepare(agenttest.ModelHostName(0), true)
 		m.Hosts = append(m.Hosts, door)

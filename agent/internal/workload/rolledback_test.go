@@ -33,7 +33,6 @@ import (
 func withBadImage(t *testing.T, hosts int, test func(t *testing.T, f *agenttest.Fleet)) {
 	agenttest.WithClients(t, hosts, func(t *testing.T, f *agenttest.Fleet) {
 		defer f.Net.Heal()
-		f.Raise()
 		for _, h := range f.Hosts {
 			h.Fake.SetFail("image busybox:none", errors.New("not found"))
 			h.ProbesExitWith(1)

@@ -27,9 +27,6 @@ func withRaisedFleet(t *testing.T, size int, test func(t *testing.T, f *agenttes
 		f.Start(f.Hosts)
 		f.Within(5*time.Minute, "all hosts are ready", f.AllReady)
 		time.Sleep(time.Minute)
-		if _, err := f.Hosts[0].RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
 		f.RunWeb(int32(size))
 		time.Sleep(time.Minute)
 		test(t, f)

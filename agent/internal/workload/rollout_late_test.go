@@ -217,9 +217,6 @@ func TestLateFailureAfterRaisingTheLevelDuringAHold(t *testing.T) {
 		for _, h := range f.Hosts {
 			before[h] = h.Running()[0].ID
 		}
-		if _, err := f.Door.RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
 		during(f, time.Minute, "no container restarts", func() bool {
 			return f.Everywhere(func(h *agenttest.FleetHost) bool { return h.Running()[0].ID == before[h] })
 		})

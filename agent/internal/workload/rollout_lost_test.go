@@ -153,7 +153,6 @@ func TestAnUpdateEndsBesideADeadHost(t *testing.T) {
 		slow := func(image string) string {
 			return strings.Replace(agenttest.WebUpdating(image, "2", ""), "spec:\n", "spec:\n  minReadySeconds: 30\n", 1)
 		}
-		f.Raise()
 		f.RunWeb(4)
 		dead, restarted, door := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		door.Apply(slow("busybox:2"))
@@ -195,7 +194,6 @@ func TestAnUpdateEndsBesideADeadHost(t *testing.T) {
 func TestAnUpdateEndsBesideACountedHost(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		const count = "picket.io/unreachable: Count"
-		f.Raise()
 		f.Hosts[0].Apply(agenttest.WebUpdating("busybox:1", "3", count))
 		f.RollsOut(time.Minute, "busybox:1", 2)
 		for _, name := range []string{"host-03", "host-04"} {
@@ -217,7 +215,6 @@ func TestAnUpdateEndsBesideACountedHost(t *testing.T) {
 // without an update.
 func TestAnIdleHostIsConfirmed(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
-		f.Raise()
 		h := f.Hosts[1]
 		if err := h.Do(h.Loop.Fleet.BumpEntry); err != nil {
 			t.Fatal(err)

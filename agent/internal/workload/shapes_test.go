@@ -15,7 +15,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/pod"
@@ -155,7 +154,7 @@ type shapedFleet struct {
 }
 
 func withShape(t *testing.T, shape string, test func(*shapedFleet)) {
-	agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, fleet *agenttest.Fleet) {
+	agenttest.WithFleet(t, 0, func(_ *testing.T, fleet *agenttest.Fleet) {
 		f := &shapedFleet{Fleet: fleet, health: map[string]string{}}
 		for i, kind := range shape {
 			f.addHost(i, kind)

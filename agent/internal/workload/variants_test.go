@@ -227,7 +227,7 @@ func awaitWeb(f *agenttest.Fleet, what string, also func() bool) {
 
 func TestSecretOfAnOverride(t *testing.T) {
 	longtest.SkipIfShort(t)
-	agenttest.WithPlainHosts(t, true, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		const role = nodes.RestrictedPrefix + "role"
 		door, gpu, db := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		labelHost(f, "host-03", "gpu", "true")
@@ -262,7 +262,6 @@ func TestSecretOfAnOverride(t *testing.T) {
 func TestOtherHostsShowTheVariants(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
-		f.Raise()
 		labelHost(f, "host-02", "gpu", "true")
 		labelHost(f, "host-02", "rack", "r2")
 		one.Apply(agenttest.Settings("1") + "---\n" + agenttest.VariedWeb("busybox:1", `picket.io/restart-on-config: "true"`,
@@ -300,7 +299,6 @@ func TestOtherHostsShowTheVariants(t *testing.T) {
 func TestMissingImageOfOneOverride(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
-		f.Raise()
 		labelHost(f, "host-01", "gpu", "true")
 		one.Apply(agenttest.VariedWeb("busybox:1", "", gpuOverride))
 		awaitWeb(f, "web runs", func() bool { return true })

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/internal/testkit/simtest"
@@ -43,7 +42,7 @@ func TestChangeModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			t.Logf("replay: PICKET_SEED=%d go test ./agent/internal/agenttest/models -run TestChangeModel -v", seed)
-			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) {
+			agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) {
 				steps := runSequence(f, drawSequence(seed))
 				mu.Lock()
 				defer mu.Unlock()

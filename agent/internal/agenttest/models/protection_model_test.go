@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/internal/testkit/simtest"
@@ -32,7 +31,7 @@ func TestProtectionModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			t.Logf("replay: PICKET_SEED=%d go test ./agent/internal/agenttest/models -run TestProtectionModel -v", seed)
-			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) { runProtection(f, drawProtectionSequence(seed)) })
+			agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) { runProtection(f, drawProtectionSequence(seed)) })
 		})
 	}
 }

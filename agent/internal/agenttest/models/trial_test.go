@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/internal/testkit/simtest"
@@ -30,7 +29,7 @@ func TestTrialModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			t.Logf("replay: PICKET_SEED=%d go test ./agent/internal/agenttest/models -run TestTrialModel -v", seed)
-			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) {
+			agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) {
 				if runTrials(f, drawTrialSequence(seed)).hadGoodRevisionWithNoise() {
 					noisy.Add(1)
 				}

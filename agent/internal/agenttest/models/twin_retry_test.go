@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 )
 
@@ -21,7 +20,7 @@ func TestAChangeIsAcceptedAgainWhileItsRestoredPodFails(t *testing.T) {
 			story := twinStory{size: 3, writer: tc.writer, symptom: doesExit, connected: true, events: []twinEvent{
 				{kind: userWrites, version: twinVersion{image: tc.image, password: 1}}, {kind: backendRotates, at: 45 * time.Second},
 			}}
-			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) {
+			agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) {
 				m := runStory(f, story, true)
 				m.exit(m.machines[1], 1)
 				m.passUntil(time.Minute, nil)

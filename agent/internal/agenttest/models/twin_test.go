@@ -8,7 +8,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -31,8 +30,8 @@ func TestTwinModel(t *testing.T) {
 			story := drawTwinStory(seed)
 			t.Logf("replay: PICKET_SEED=%d go test ./agent/internal/agenttest/models -run TestTwinModel -v\n%+v", seed, story)
 			var oracle twinResult
-			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) { oracle = runStory(f, story, false).settle() })
-			agenttest.WithNewFleet(t, fleetlevel.Known, func(_ *testing.T, f *agenttest.Fleet) { runStory(f, story, true).checkAgainst(oracle) })
+			agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) { oracle = runStory(f, story, false).settle() })
+			agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) { runStory(f, story, true).checkAgainst(oracle) })
 		})
 	}
 }

@@ -69,7 +69,6 @@ func TestPodOfAVanishedJob(t *testing.T) {
 				return
 			}
 			f.Within(time.Minute, "the host is ready", f.AllReady)
-			f.Raise()
 			h.Apply(agenttest.TaskOf("", "", ""))
 			f.ExitTask(h, 0)
 			f.ExpectJob(time.Second, "Complete/CompletionsReached: Succeeded")

@@ -65,7 +65,6 @@ func TestDeletionOfAJobBeatsConcurrentEdits(t *testing.T) {
 	for _, recreate := range []bool{false, true} {
 		agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 			one, two := f.Hosts[0].Host, f.Hosts[1].Host
-			f.Raise()
 			two.Apply(suspendedJob("once", "busybox:1", ""))
 			f.Within(time.Minute, "all hosts have the Job", f.SameStores)
 			deleted := cachedOnce(one).UID
@@ -98,7 +97,6 @@ func TestDeletionOfAJobBeatsConcurrentEdits(t *testing.T) {
 func TestEditsOfAJobAreLimited(t *testing.T) {
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		h := f.Hosts[0].Host
-		f.Raise()
 		h.Apply(suspendedJob("once", "busybox:1", ""))
 		o, _ := storedOnce(h)
 		f.Must(h.Do(func() error {
@@ -134,7 +132,6 @@ func TestConcurrentVersionsOfAJobAreNotMerged(t *testing.T) {
 	} {
 		agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 			one, two := f.Hosts[0].Host, f.Hosts[1].Host
-			f.Raise()
 			write(f, one, two)
 			a, _ := storedOnce(one)
 			b, _ := storedOnce(two)
@@ -156,7 +153,6 @@ func TestEditsAndResigningKeepTheHostsOfAJob(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		one, three := f.Hosts[0].Host, f.Hosts[2]
-		f.Raise()
 		three.Kill()
 		one.After(2 * time.Minute)
 		one.Apply(suspendedJob("once", "busybox:1", ""))
@@ -186,7 +182,6 @@ func TestEditsAndResigningKeepTheHostsOfAJob(t *testing.T) {
 func TestBackupsNeverCreateAJob(t *testing.T) {
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		h := f.Hosts[0].Host
-		f.Raise()
 		h.Apply(suspendedJob("once", "busybox:1", "") + "\n---\n" + agenttest.Settings("1"))
 		saved := h.Backup().Objects
 		if len(saved) != 1 || saved[0].Key == keyOfOnce {
@@ -207,7 +202,6 @@ func TestArchivedStatesNeverCreateAJob(t *testing.T) {
 		h.Stop()
 		agenttest.Certify(t, h.Config, one)
 		h.Boot()
-		h.Loop.Fleet.RaiseLevel(fleetlevel.Known)
 		h.Apply(suspendedJob("once", "busybox:1", "") + "\n---\n" + agenttest.NamedConfigMap("kept", "1"))
 		h.Stop()
 		agenttest.Certify(t, h.Config, two)
@@ -236,7 +230,6 @@ func TestJobsNeedAFinishedUpgrade(t *testing.T) {
 
 		f.Hosts[1].Becomes(fleetlevel.Known)
 		f.Within(time.Minute, "all hosts are upgraded", func() bool { return one.Levels().Next == fleetlevel.Known })
-		f.Raise()
 		f.Hosts[1].Becomes(6)
 		one.After(time.Minute)
 		one.Apply(text)
@@ -254,7 +247,6 @@ func TestOnlyOneJobRebootsAtATime(t *testing.T) {
 		wiring.ReplaceMachine(&h.Config, &reboottest.Machine{}) // otherwise the first Job fails at once
 		h.Boot()
 		f.Within(time.Minute, "the host is ready", f.AllReady)
-		f.Raise()
 		h.Apply(suspendedJob("once", "busybox:1", reboot))
 		h.After(time.Minute)
 		f.Must(labelOnce(h.Host, 1))
@@ -269,7 +261,6 @@ func TestOnlyOneJobRebootsAtATime(t *testing.T) {
 func TestUnchangedJobIsNotWritten(t *testing.T) {
 	agenttest.WithClients(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		const path = "/apis/batch/v1/namespaces/default/jobs"
-		f.Raise()
 		h, c := f.Hosts[0].Host, agenttest.NewRawClient(t, f)
 		body := agenttest.JSONOfYAML(t, suspendedJob("once", "busybox:1", ""))
 		c.Must(agenttest.ByApply, path+"/once"+agenttest.ApplyQuery, body)
@@ -312,7 +303,6 @@ func TestUnchangedJobIsNotWritten(t *testing.T) {
 func TestDeletionOfANamespaceDeletesItsJobsForGood(t *testing.T) {
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		h := f.Hosts[0]
-		f.Raise()
 		h.Apply(suspendedJob("once, namespace: team", "busybox:1", ""))
 		f.Must(h.Delete(objects.Resources["Namespace"], "", "team"))
 		if o, _ := h.Loop.Store.Get("Job/team/once"); !o.Deleted || o.Version.Generation <= objects.MaxJobVersions {
