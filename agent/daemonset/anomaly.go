@@ -105,7 +105,7 @@ func (c Code) isSoak() bool { return c == CodeSoaking || c.prolongsSoak() }
 
 const anomalyHoldMessage = "an anomaly holds the wave, and the hold ends by itself if the anomaly ends"
 
-// anomalyText is the message of codeAnomaly. The agent adds the detail to the planner's status; release 1.2.0 does not.
+// anomalyText is the message of codeAnomaly. The agent adds the detail to the planner's status.
 func anomalyText(w messageArgs) string {
 	return "the new pod runs, but " + cmp.Or(w.detail, "has an anomaly")
 }

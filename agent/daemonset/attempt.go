@@ -82,7 +82,7 @@ func (a *attempt) onCreate(isAwaited, isFirstPod bool) {
 }
 
 // restoresPod reports whether a rollback replaces this host's pod, and its result is checked.
-func (a *attempt) restoresPod() bool { return a.isRollback() && a.hasDeadline() && a.checksVerdict() }
+func (a *attempt) restoresPod() bool { return a.isRollback() && a.hasDeadline() && a.isProtected() }
 
 // onFound begins the attempt for a pod that the host created before it knew of the update, as a host does that has just joined. Otherwise
 // that pod could use up maxUnavailable, and the update would neither continue nor fail.
@@ -124,7 +124,7 @@ func (a *attempt) onGated(old Pod) {
 	}
 	a.wakeAt(a.deadlineEnd())
 	// A protected DaemonSet does not wait for the deadline.
-	if !a.checksVerdict() {
+	if !a.isProtected() {
 		return
 	}
 	a.awaitFailure(old)

@@ -48,7 +48,7 @@ func TestIsolationIsNoSoakTime(t *testing.T) {
 
 func TestAHaltOutlastsAReboot(t *testing.T) {
 	u := newUpdater(t, makeDS(), "host-02")
-	u.view.Common.Level, u.view.Fallback = reportLevel, revA
+	u.view.Fallback = revA
 	u.hear("host-02", tells(func(s *Status) { s.Stuck, s.Updating, s.Tag = true, true, u.view.Common.Version().Tag }))
 	u.plan()
 	u.withoutPeers()
@@ -60,7 +60,7 @@ func TestTheFirstPodWaitsForItsWave(t *testing.T) {
 	ds := u.view.DaemonSet
 	ds.Annotations = map[string]string{protect.Annotation: "true", AnnotationWaves: "canary"}
 	protect.Copy{Placement: protect.Placement{New: true}}.Store(&ds.ObjectMeta)
-	u.view.Waves, u.view.Common.Stage, u.view.Common.Level = WavesOf(ds), Stage{Waves: 2, Number: 1}, protectionLevel
+	u.view.Waves, u.view.Common.Stage = WavesOf(ds), Stage{Waves: 2, Number: 1}
 	u.withoutPeers()
 	u.expect("wave 2")
 	u.view.Common.Stage.Number = 3

@@ -10,6 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // t0 is the time of all tests; nothing here depends on which it is.
@@ -117,7 +119,7 @@ func planOn(node *corev1.Node, ds *appsv1.DaemonSet, pods ...Pod) Decision {
 
 // viewOf is generation 1 with current revision revB, in a fleet of one.
 func viewOf(ds *appsv1.DaemonSet) View {
-	v := View{DaemonSet: ds, Generation: 1, Revision: revB, Common: Common{Generation: 1, Roster: map[string]Entry{"host-01": {Number: 1}}}}
+	v := View{DaemonSet: ds, Generation: 1, Revision: revB, Common: Common{Generation: 1, Level: fleetlevel.Known, Roster: map[string]Entry{"host-01": {Number: 1}}}}
 	v.Digest = v.Common.Digest()
 	return v
 }

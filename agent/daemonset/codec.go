@@ -125,15 +125,14 @@ func (s *Status) appendPod(b []byte) []byte {
 	return b
 }
 
-// The marks follow the other fields of a pod, unless none is set. The first release rejects such a status, so the agent sets Pod.Unstable
-// only above fleet level 0; the other marks need templates of level 7. A release that appends further fields must write the marks even if
-// none is set.
+// The marks follow the other fields of a pod, unless none is set. A release that appends further fields must write the marks even if none
+// is set.
 const (
 	markUnstable = 1 << iota
 	markOverride // its number follows
 	markLabelsChanged
 	markKept
-	markVerdict                                       // the first of three bits, from level 8
+	markVerdict                                       // the first of three bits
 	markUnknown = byte(verdictFailed+1) * markVerdict // a byte with this or a higher value has no marks
 )
 

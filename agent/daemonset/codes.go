@@ -8,7 +8,7 @@ import (
 )
 
 // Code is the compact reason why a host is not available or not up to date. The meaning of a number never changes. A host that receives an
-// unknown code shows its number.
+// unknown code shows its number. The numbers 42 and 60 are reserved: earlier releases have used them.
 type Code uint8
 
 // The codes. From CodeContainerCreating on, their names are Kubernetes' own.
@@ -50,7 +50,6 @@ const (
 	// Why this host waits for another one, see Turn.
 	CodeUnheard        Code = 40
 	CodeFailed         Code = 41
-	CodeQuiet          Code = 42 // only earlier releases send it
 	CodeUnacknowledged Code = 43
 	CodeUpdating       Code = 44
 	CodeUnavailable    Code = 45
@@ -66,7 +65,6 @@ const (
 	CodePreparing Code = 57
 	CodeAside     Code = 58
 	CodeWave      Code = 59
-	CodeNoWaves   Code = 60
 
 	// The pod is available and up to date, but its wave is still soaking.
 	CodeSoaking Code = 61
@@ -165,7 +163,6 @@ var codeInfos = [...]codeInfo{
 
 	CodeUnheard:        waitCode(reasons.Unheard, "which has not reported on this DaemonSet yet"),
 	CodeFailed:         waitCode(reasons.Failed, "which is unreachable; if it is permanently gone, remove it with picket delete node"),
-	CodeQuiet:          waitCode(reasons.Quiet, "which is temporarily unreachable"),
 	CodeUnacknowledged: waitCode(reasons.Unacknowledged, "which has not acknowledged this update yet"),
 	CodeUpdating:       waitCode(reasons.Updating, "which is being updated"),
 	CodeUnavailable:    waitCode(reasons.Unavailable, "which has no available pod"),
@@ -184,9 +181,6 @@ var codeInfos = [...]codeInfo{
 
 	CodeWave: {reasons.Wave, func(w messageArgs) string {
 		return w.delayedMessage("this host is in wave " + strings.Replace(w.detail, "/", " of ", 1))
-	}},
-	CodeNoWaves: {reasons.NoWaves, func(w messageArgs) string {
-		return w.delayedMessage("picketd on " + w.detail + " " + wavesUnsupported)
 	}},
 	CodeSoaking:   {reasons.Soaking, detailText("this host's wave lasts at least until ", "")},
 	codeComparing: {reasons.Comparing, fixedText("this host's wave lasts until the new pod has been compared with the old pod")},

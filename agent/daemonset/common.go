@@ -27,21 +27,11 @@ func (d Digest) clearLapsed() Digest {
 	return d
 }
 
-// rosterTag returns the first four bytes. From rosterTagLevel on, they depend only on the names in the roster.
+// rosterTag returns the first four bytes. They depend only on the names in the roster.
 func (d Digest) rosterTag() uint32 {
 	d = d.clearLapsed()
 	return binary.BigEndian.Uint32(d[:])
 }
-
-// rosterTagLevel is fleetlevel.Level7. From this level, a roster tag can show that a peer knows a host, a percentage includes the failed
-// peers, and a host steps aside if a failed peer does not know it.
-const rosterTagLevel = 7
-
-// unresponsiveLevel is fleetlevel.Level8. From this level, an unresponsive host counts as failed, and only a majority continues without
-// hosts that have the version.
-const unresponsiveLevel = 8
-
-func (c Common) hasRosterTag() bool { return c.Level >= rosterTagLevel }
 
 // Version is the compact identity of a version of a DaemonSet. A change of a ConfigMap that restarts the pods is a new version.
 type Version struct {
@@ -129,22 +119,20 @@ func (c Common) Digest() Digest {
 		b = appendText(b, node)
 		b = binary.AppendUvarint(b, c.Roster[node].Number<<1|uint64(oneIf(c.Roster[node].Out)))
 	}
-	if c.Level > 0 { // the first release has none
-		b = binary.AppendUvarint(append(b, 0), uint64(c.Level))
-	}
-	if c.Stage.Waves > 0 { // also before the first wave: hosts without support for waves must not get the same digest
+	b = binary.AppendUvarint(append(b, 0), uint64(c.Level))
+	if c.Stage.Waves > 0 {
 		b = binary.AppendUvarint(append(b, 0, 0), uint64(c.Stage.Number))
 		b = appendText(b, c.Stage.Stored)
 	}
 	sum := sha256.Sum256(b)
-	if c.hasRosterTag() {
-		b = b[:0]
-		for _, node := range c.sortedNames() {
-			b = appendText(b, node)
-		}
-		names := sha256.Sum256(b)
-		copy(sum[:4], names[:])
+
+	// The roster tag replaces the beginning.
+	b = b[:0]
+	for _, node := range c.sortedNames() {
+		b = appendText(b, node)
 	}
+	names := sha256.Sum256(b)
+	copy(sum[:4], names[:])
 	return Digest(sum[:]).clearLapsed()
 }
 

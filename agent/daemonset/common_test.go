@@ -13,15 +13,26 @@ func viewOfThree() Common {
 	}
 }
 
-// Hosts of all releases make the same digest of the same view: one that does not acknowledges nothing that the others know.
-func TestDigestIsTheSameInEveryRelease(t *testing.T) {
-	c := viewOfThree()
-	first := c.Digest()
-	if hex.EncodeToString(first[:]) != "07dec413c784d53977a6f796" {
-		t.Errorf("the digest is %x", first)
-	}
-	c.Level = 1
-	if c.Digest() == first {
-		t.Error("a fleet of another level has the same view")
+// A host with another digest of the same view acknowledges nothing that the others know. Release 1.4.0 has computed these digests.
+func TestDigestIsThatOfTheLastRelease(t *testing.T) {
+	firstWave := Stage{Waves: 3, Number: 1, Stored: "x"}
+	for _, c := range []struct {
+		level uint
+		stage Stage
+		want  string
+	}{
+		{11, Stage{}, "3b754a33fb3c24e609073cb4"},
+		{11, firstWave, "3b754a337b14a84fc94a9825"},
+		{12, Stage{}, "3b754a33f69f0784049a7d75"},
+		{12, firstWave, "3b754a3393852027b8b6b3e2"},
+	} {
+		view := viewOfThree()
+		view.Level = c.level
+		view.Stage = c.stage
+
+		digest := view.Digest()
+		if got := hex.EncodeToString(digest[:]); got != c.want {
+			t.Errorf("at level %d and with the stage %+v, the digest is %s, want %s", c.level, c.stage, got, c.want)
+		}
 	}
 }

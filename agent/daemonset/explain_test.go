@@ -175,7 +175,7 @@ func TestCodesAreForEver(t *testing.T) {
 		"NoPod Terminating Finished NotReady Other MinReadySeconds ReadinessProbe FailedAfterUpdate FirstPod CutOff - Comparing " +
 		"Replacing Paused OnDelete Surging OthersHere NoRevision " +
 		"SurgePodFails Removal " +
-		"Unheard Failed Quiet Unacknowledged Updating Unavailable Before Returned Stranger Halted - AwaitingTurn Raising Preparing Aside Wave NoWaves Soaking Window Anomaly " +
+		"Unheard Failed - Unacknowledged Updating Unavailable Before Returned Stranger Halted - AwaitingTurn Raising Preparing Aside Wave - Soaking Window Anomaly " +
 		"ContainerCreating PodInitializing CrashLoopBackOff ErrImagePull ImagePullBackOff ErrImageNeverPull InvalidImageName " +
 		"CreateContainerConfigError CreateContainerError RunContainerError PostStartHookError - " +
 		"Completed Error OOMKilled StartError Unknown LogWriterLost"

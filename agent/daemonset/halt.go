@@ -8,7 +8,7 @@ func (p *planner) recordHalt() {
 	m, update := &p.Memory, p.updateID()
 	wasHalted := m.Halted == update
 	m.Halted = ""
-	if p.view.Common.Level < watchLevel || !p.isUntouchedByUpdates() {
+	if !p.isUntouchedByUpdates() {
 		return
 	}
 	if p.view.Common.Stage.Failed || p.hasHaltingPeer(wasHalted) {

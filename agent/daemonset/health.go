@@ -81,7 +81,7 @@ func (a *attempt) followHealth() {
 	if h.Needs != a.updateID() {
 		h.forgetFailedOldPod()
 	}
-	if a.view.Common.Level < reviewLevel || len(live) != 1 {
+	if len(live) != 1 {
 		return
 	}
 	pod := live[0]
@@ -93,7 +93,7 @@ func (a *attempt) followHealth() {
 	case phaseRestored:
 		a.observeRestoredPod(pod)
 	}
-	if a.checksVerdict() {
+	if a.isProtected() {
 		a.followOldPod(pod)
 	}
 }
@@ -116,7 +116,7 @@ func (a *attempt) clearIfOutlasted(pod Pod) {
 func (a *attempt) observeRestoredPod(pod Pod) {
 	h := &a.m.Health
 	a.wakeAt(a.restoredPodObservedUntil())
-	isRestored := a.checksVerdict() && a.isCurrent(pod)
+	isRestored := a.isProtected() && a.isCurrent(pod)
 	if !isRestored || !a.isFailing(pod) {
 		return
 	}
@@ -171,11 +171,11 @@ func (a *attempt) observesRestoredPod() bool {
 func (a *attempt) restoredPodObservedUntil() time.Time { return a.m.Health.Restored.Add(a.watchTime()) }
 
 // needsUpdate reports whether the host's old pod had failed before the first wave ended, and no pod has worked since then.
-func (a *attempt) needsUpdate() bool { return a.checksVerdict() && a.m.Health.Needs != "" }
+func (a *attempt) needsUpdate() bool { return a.isProtected() && a.m.Health.Needs != "" }
 
 // healthReport returns the facts about the pod that this host's status s describes.
 func (a *attempt) healthReport(s *Status, pod Pod) (facts trial.Health) {
-	if a.view.Common.Level < reviewLevel || !s.keepsPod() {
+	if !s.keepsPod() {
 		return 0
 	}
 	add := func(fact trial.Health, holds bool) {
@@ -185,7 +185,7 @@ func (a *attempt) healthReport(s *Status, pod Pod) (facts trial.Health) {
 	}
 	h := a.m.Health
 	add(trial.Cleared, a.isCleared(pod))
-	if a.checksVerdict() {
+	if a.isProtected() {
 		add(trial.Failing, a.isFailing(pod))
 		add(trial.FailedBefore, h.FailedBefore)
 		add(trial.Restored, facts.Has(trial.Failing) && a.phase() == phaseRestored)

@@ -10,10 +10,8 @@ import (
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
-func atReviewLevel(u *updater) { u.view.Common.Level = reviewLevel }
-
 func TestASlowRestoredPodIsNotFailing(t *testing.T) {
-	c := newCanary(t, protected, atReviewLevel, func(u *updater) {
+	c := newCanary(t, protected, func(u *updater) {
 		u.view.RolledBackFrom, u.o.Pods[0].Created = revA, u.o.Pods[0].ReadySince.Add(-2*time.Minute)
 	})
 	c.o.Pods = nil
@@ -42,7 +40,7 @@ func TestARoutineExcusesOnlyItself(t *testing.T) {
 		"losses of readiness":  {func(c *canary) { c.readyFor(2 * time.Minute); c.loseReadiness() }, true},
 		"it is never up again": {func(c *canary) { c.wait(4 * time.Minute) }, true},
 	} {
-		c := newCanary(t, protected, atReviewLevel, func(u *updater) {
+		c := newCanary(t, protected, func(u *updater) {
 			old := &u.o.Pods[0]
 			old.Restarts, old.Unstable, old.LastRestart, old.ReadySince = 9, true, t0, t0
 			old.Exit = trial.Exit{Cause: trial.Cause{Reason: trial.Exited}, Started: t0.Add(-time.Minute), At: t0}
@@ -70,11 +68,10 @@ func TestAPodThatIsDownSkipsOnlyWaves(t *testing.T) {
 		"a closed window":       {func(u *updater) { u.view.Window.Closed = true }, false},
 		"a failed check":        {func(u *updater) { u.view.Common.Stage.Failed = true }, false},
 		"a halt":                {func(u *updater) { u.hear("host-02", tells(func(s *Status) { s.Stuck = true })) }, false},
-		"an unfinished upgrade": {func(u *updater) { u.view.Common.Level = reportLevel }, false},
 	} {
 		u := newUpdater(t, makeDS(), "host-02")
 		u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", AnnotationWaves: "first; second", AnnotationWaveSoak: "1m"}
-		u.view.Waves, u.view.Common.Stage, u.view.Common.Level = WavesOf(u.view.DaemonSet), Stage{Waves: 3}, reviewLevel
+		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 3}
 		u.o.Pods[0].Ready, u.o.Pods[0].Unstable = false, true
 		u.plan()
 		u.view.Common.Stage.Number = 3
@@ -89,7 +86,7 @@ func TestASickHostNeverCostsTheLastPod(t *testing.T) {
 	for _, others := range [][]string{{"host-02"}, {"host-02", "host-03"}} {
 		u := newUpdater(t, makeDS(), others...)
 		u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", AnnotationWaves: "!other"}
-		u.view.Waves, u.view.Common.Stage, u.view.Common.Level = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: 1}, reviewLevel
+		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: 1}
 		u.hear("host-02", unavailable)
 		u.hear("host-02", tells(func(s *Status) { s.Aside, s.Since, s.Trial.Health = true, t0, trial.Failing|trial.FailedBefore }))
 		if got := said(u.plan()); slices.Contains(got, takeDown) != (len(others) > 1) {
@@ -139,7 +136,7 @@ func TestWhyNamesADelayAndItsCommand(t *testing.T) {
 func TestTheWavesEndAfterAllHostsHaveSkippedThem(t *testing.T) {
 	u := newUpdater(t, makeDS(), "host-02")
 	u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", AnnotationWaves: "first; second", AnnotationWaveSoak: "1m"}
-	u.view.Waves, u.view.Common.Stage, u.view.Common.Level = WavesOf(u.view.DaemonSet), Stage{Waves: 3, Number: 3}, reviewLevel
+	u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 3, Number: 3}
 	u.view.Digest, u.o.Pods[0].Revision = u.view.Common.Digest(), revB
 	u.hear("host-02", done)
 	u.hear("host-02", tells(func(s *Status) { s.Tag = u.view.Common.Version().Tag }))

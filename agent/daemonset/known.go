@@ -21,7 +21,7 @@ func (t Turn) updateAcks(own SelfState, acked AckedViews) AckedViews {
 	}
 	acked = t.dropStaleAcks(acked)
 	acked.Unconfirmed = acked.Unconfirmed && !t.isConfirmed(acked)
-	if entry == 0 || !t.View.hasRosterTag() {
+	if entry == 0 {
 		return acked
 	}
 	tag := t.Digest.rosterTag()

@@ -8,7 +8,7 @@ import (
 
 func TestAnIdleHostForgetsFormerMembers(t *testing.T) {
 	a := newAsks()
-	a.turn.View.Level, a.turn.Peers, a.said.KnownBy = rosterTagLevel, nil, []string{"a", "c", "dropped"}
+	a.turn.Peers, a.said.KnownBy = nil, []string{"a", "c", "dropped"}
 	a.turn.View.Roster["a"] = Entry{Number: 1, Out: true}
 	if got := a.rule().Said.KnownBy; !slices.Equal(got, []string{"c"}) {
 		t.Errorf("KnownBy is %v, want [c]", got)

@@ -11,7 +11,7 @@ func (s *Status) isAvailableWherePlaced() bool { return s.Placed && s.Available 
 // hasNewPod reports whether the host's pod was created from the current revision, and counts as a trial of it.
 func (s *Status) hasNewPod() bool { return s.Placed && s.Updated && !s.Kept }
 
-// haltsUpdate reports whether the host is stuck in a way that counts. Earlier releases also report Stuck for a misscheduled pod.
+// haltsUpdate reports whether the host is stuck in a way that counts.
 func (s *Status) haltsUpdate() bool { return s.Placed && s.Stuck }
 
 // placedPods returns this host's pods, unless they are misscheduled.

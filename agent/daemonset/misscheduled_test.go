@@ -48,7 +48,7 @@ func historyOf(pairs ...string) (history []*appsv1.ControllerRevision) {
 func newInWaves(t *testing.T, stage uint) *updater {
 	u := newUpdater(t, makeDS(withRollback), "host-02", "host-03", "host-04")
 	u.view.DaemonSet.Annotations[AnnotationWaves], u.view.DaemonSet.Annotations[AnnotationWaveSoak] = "canary", "1m"
-	u.view.Waves, u.view.Common.Stage, u.view.Common.Level = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: stage}, reviewLevel
+	u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: stage}
 	u.view.Earlier, u.view.Fallback, u.view.Digest = []string{revAncient, revA}, revA, u.view.Common.Digest()
 	for node, wave := range map[string]uint{"host-02": 1, "host-03": 2, "host-04": 2} {
 		u.hear(node, func(w *PeerStatus) {
@@ -172,7 +172,6 @@ func TestAHostThatIsTaintedInItsTurnFailsNoRevision(t *testing.T) {
 		if len(pods) > 1 {
 			surging(u.view.DaemonSet)
 		}
-		u.view.Common.Level = reviewLevel
 		u.o.Pods, u.o.Memory = pods, Memory{Updating: true, Since: t0, Revision: revB, HadPod: true}
 		self := Self{Node: makeNode(nil, taint(corev1.TaintEffectNoSchedule))}
 		if d := Plan(u.view, self, u.o, t0); !d.Status.Updating {

@@ -30,7 +30,7 @@ func (a *attempt) resetOutage(worked bool) {
 func (a *attempt) followOutage() {
 	o := &a.m.Outage
 	triesRevision := a.hasDeadline() || a.watchesCurrent()
-	if !triesRevision || a.view.Common.Level < watchLevel {
+	if !triesRevision {
 		*o = outage{}
 		return
 	}
@@ -85,7 +85,7 @@ func (a *attempt) limitOutage() {
 	o, ds := &a.m.Outage, a.view.DaemonSet
 	// After a return, a rollback is already known not to help.
 	rollbackMayHelp := rollsBack(ds) && !protect.HasReturned(ds.Annotations)
-	if !a.checksVerdict() || !rollbackMayHelp {
+	if !a.isProtected() || !rollbackMayHelp {
 		return
 	}
 	if o.Began.IsZero() || a.isFuture(o.Began) {

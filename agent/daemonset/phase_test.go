@@ -23,9 +23,7 @@ func (u *updater) phase() phase {
 
 // idleHost has the old pod, in a fleet without waves, and has not planned yet.
 func idleHost(t *testing.T) *canary {
-	c := &canary{updater: newUpdater(t, makeDS(), "host-02", "host-03"), started: t0}
-	c.view.Common.Level = reviewLevel
-	return c
+	return &canary{updater: newUpdater(t, makeDS(), "host-02", "host-03"), started: t0}
 }
 
 // replacingHost has stopped its old pod, which has exited.
@@ -43,7 +41,7 @@ func replacingHost(change ...func(*updater)) func(*testing.T) *canary {
 
 func startingCanary(annotations map[string]string, change ...func(*updater)) func(*testing.T) *canary {
 	return func(t *testing.T) *canary {
-		return newCanary(t, annotations, append([]func(*updater){atReviewLevel}, change...)...)
+		return newCanary(t, annotations, change...)
 	}
 }
 

@@ -11,9 +11,6 @@ import (
 
 // This file lets a protected DaemonSet add and remove pods in waves. A first pod waits for its host's wave, and a removal for the last wave.
 
-// protectionLevel is fleetlevel.Level9. Below it, a door of an earlier release may have stored the annotation.
-const protectionLevel = 9
-
 // placesInWaves reports whether the current revision has to pass the waves before its placement applies. The rollback of a new
 // DaemonSet does not lead to a good revision.
 func (p *planner) placesInWaves() bool {

@@ -122,8 +122,8 @@ func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, st
 
 // DeferOutcome keeps a revision from counting as available on all hosts until it is replaced, because its pods may still be watched.
 // before is the stored history, and next is the result of Judge and NextHistory for it. Neither is changed.
-func DeferOutcome(before, next []*appsv1.ControllerRevision, level uint) []*appsv1.ControllerRevision {
-	if level < watchLevel || len(before) == 0 {
+func DeferOutcome(before, next []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
+	if len(before) == 0 {
 		return next
 	}
 	was := before[len(before)-1]

@@ -20,7 +20,7 @@ type habits struct {
 func (a *attempt) learnHabits(pod Pod) {
 	h := &a.m.Health.Habits
 	switch {
-	case !a.checksVerdict():
+	case !a.isProtected():
 		*h = habits{}
 	case a.m.Watch.covers(pod): // what it does may be a fault of its revision
 	case pod.Ready && a.now.Sub(pod.lastDisruption()) > 2*max(h.Cycle, a.watchTime()): // it has run quietly for long

@@ -4,6 +4,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // asks is host b of a, b and c, whose pod is available and old; the others have acknowledged, a is done and c's turn is after.
@@ -15,7 +17,7 @@ type asks struct {
 }
 
 func newAsks(change ...func(*asks)) asks {
-	view := Common{Generation: 2, Exclusions: map[string]Exclusion{}, Roster: map[string]Entry{"a": {Number: 1}, "b": {Number: 1}, "c": {Number: 1}}}
+	view := Common{Generation: 2, Level: fleetlevel.Known, Exclusions: map[string]Exclusion{}, Roster: map[string]Entry{"a": {Number: 1}, "b": {Number: 1}, "c": {Number: 1}}}
 	digest := view.Digest()
 	word := Peer{Told: true, View: digest, Version: view.Version(), Placed: true, Available: true}
 	done, old := word, word
@@ -198,11 +200,11 @@ func TestDigestStandsForAll(t *testing.T) {
 		"a host":              func(c *Common) { c.Roster["d"] = Entry{Number: 1} },
 		"a host's entry":      func(c *Common) { c.Roster["a"] = Entry{Number: 2} },
 		"a host that left":    func(c *Common) { c.Roster["a"] = Entry{1, true} },
-		"the level":           func(c *Common) { c.Level = 3 },
+		"the level":           func(c *Common) { c.Level++ },
 		"waves":               func(c *Common) { c.Stage = Stage{Waves: 3} },
 		"their stage":         func(c *Common) { c.Stage = Stage{Waves: 3, Number: 1} },
 		"an earlier plan":     func(c *Common) { c.Stage = Stage{Waves: 3, Stored: "x"} },
-		"waves at a level":    func(c *Common) { c.Stage, c.Level = Stage{Waves: 3}, 3 },
+		"waves at a level":    func(c *Common) { c.Stage, c.Level = Stage{Waves: 3}, c.Level+1 },
 	} {
 		c := newAsks().turn.View
 		change(&c)

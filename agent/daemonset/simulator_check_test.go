@@ -52,7 +52,6 @@ func (s *simulation) within(a, b simCommon) bool {
 		a.stage = b.stage
 	}
 	s.join(&a, &b)
-	a.blind = b.blind
 	return a == b
 }
 
@@ -101,8 +100,8 @@ func (s *simulation) heal(revive bool) {
 		if h.down && !revive {
 			continue
 		}
-		if h.down || h.common.blind {
-			h.down, h.common.blind = false, false
+		if h.down {
+			h.down = false
 			s.restart(i)
 		}
 		stirred := h.aside || h.stuck || h.lookingUp || h.closed

@@ -43,7 +43,7 @@ func (s *simulation) placedDead(i int) (set uint8) {
 // outlive ends all faults, but leaves dead hosts dead, and may add lasting faults (halfBreak). It reports the hosts that stay on an older
 // revision although they need not.
 func (s *simulation) outlive() (wrong string) {
-	if s.level6 && s.without != noTag || slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.mute }) {
+	if slices.ContainsFunc(s.hosts, func(h *simHost) bool { return h.mute }) {
 		return ""
 	}
 	if i := slices.IndexFunc(s.hosts, func(h *simHost) bool { return h.updating && !h.down }); i >= 0 && s.chance(2) {

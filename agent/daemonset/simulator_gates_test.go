@@ -108,7 +108,7 @@ func (s *simulation) mayPass(c simCommon, wave uint) bool {
 // checkReleased checks a host that starts its update.
 func (s *simulation) checkReleased(i int) {
 	c := s.hosts[i].common
-	if wave := s.waveOf(i); !c.blind && wave > max(s.released[s.plan(c)], 1) {
+	if wave := s.waveOf(i); wave > max(s.released[s.plan(c)], 1) {
 		s.flaw = fmt.Sprintf("%s of wave %d starts, and that wave was not released", simNames[i], wave)
 	}
 }

@@ -31,8 +31,7 @@ func (s *simulation) say(i int) {
 	}
 	for j := range s.hosts {
 		peer := h.words[j].peer
-		uncovered := view.common.Level < unresponsiveLevel && s.without != noMajority && peer.Wave > 0 && !peer.Updating // without clause s
-		if j == i || !h.regardsAsFailed(j) || s.turn(i).mayHaveApplied(peer) && !uncovered {
+		if j == i || !h.regardsAsFailed(j) || s.turn(i).mayHaveApplied(peer) {
 			view.heard |= 1 << j
 		}
 	}

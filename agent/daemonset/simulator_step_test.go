@@ -18,10 +18,7 @@ func newSimulation(seed uint64, without mutant, tracing bool) *simulation {
 	late := s.chance(3)
 	s.empower()
 	if without == intact && seed%8 == 1 {
-		s.level6 = true
-		if s.chance(2) {
-			s.powers = append(s.powers, (*simulation).upgrade)
-		}
+		s.powers = append(s.powers, (*simulation).upgrade)
 	}
 	for i := range n {
 		s.hosts = append(s.hosts, &simHost{exists: i < 2 || !late || s.chance(2), available: true, placed: true})

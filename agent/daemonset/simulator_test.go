@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+
+	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // A simulator of a fleet that updates: the rule of turn.go on every host, and around it all that may go wrong. It is not told what the
@@ -42,7 +44,7 @@ const (
 	noAhead    mutant = "a roster tag counts although the peer has a later version"
 	noConfirm  mutant = "a host that lost its disk relies on roster tags"
 
-	noTag       mutant = "a failed host has to know the present entry, as below level 7"
+	noTag       mutant = "a failed host has to know the present entry"
 	noAbstain   mutant = "a host that a failed host does not know keeps its place in the order"
 	noRemember  mutant = "a failed host whose status is lost no longer knows anybody"
 	noDeadShare mutant = "a percentage shrinks when a failed host cannot acknowledge a view"
@@ -143,8 +145,7 @@ type simCommon struct {
 	exclusions      [maxSimHosts]uint16 // up to which entry, and in the last bit whether it was lifted
 	roster          [maxSimHosts]uint16
 	stage           simStage
-	upgraded        bool // a fleet that began at level 6 has reached the present level
-	blind           bool // the host's own: its agent knows no waves
+	upgraded        bool // the fleet has reached the next level, which changes every digest
 }
 
 // simView is what follows from a simCommon, made once, and who acknowledged it.
@@ -236,13 +237,11 @@ type simulation struct {
 	powers   []func(*simulation, int) // what is rare, and may happen in this schedule
 	storm    int                      // how rare, in a thousand
 	partial  bool                     // in the beginning hosts know some of the others only
-	level6   bool                     // the fleet begins at level 6
 	patient  bool                     // no host is excluded at the end, as with picket.io/unreachable: Count
 	outlived int                      // how many hosts were updated at the end while others were dead
 	outgrown int                      // how many were updated at the end beside hosts that stayed half-broken
 	waved    bool                     // updates go in waves
 	late     bool                     // a host may have come too late for its wave
-	setBacks int                      // how often an agent was replaced by one that knows no waves, or by a newer one
 	facts    map[int]simFacts         // by revision
 	released map[simPlan]uint         // the last wave that may start
 	cuts     simCuts
@@ -257,7 +256,7 @@ func newFleet(seed uint64, without mutant, tracing bool) *simulation {
 	return &simulation{
 		random: rand.New(rand.NewPCG(seed, 1)), without: without, tracing: tracing, configs: []simConfig{{}},
 		lost: map[simScope][maxSimHosts]uint16{}, views: map[simCommon]*simView{}, peers: map[string]Peer{}, storm: 20,
-		facts: map[int]simFacts{}, released: map[simPlan]uint{}, level6: without == noTag,
+		facts: map[int]simFacts{}, released: map[simPlan]uint{},
 	}
 }
 
@@ -317,7 +316,7 @@ func (c simCommon) excluded(i int) bool {
 
 func (s *simulation) view(c simCommon) *simView {
 	if s.versions[c.version].waves == 0 {
-		c.stage, c.blind = simStage{}, false
+		c.stage = simStage{}
 	}
 	if v := s.views[c]; v != nil {
 		return v
@@ -325,13 +324,10 @@ func (s *simulation) view(c simCommon) *simView {
 	v := s.versions[c.version]
 	view := &simView{common: Common{
 		Generation: v.generation, Hash: [32]byte{v.hash}, Configs: []byte{c.config}, Changes: s.configs[c.config].generation,
-		Exclusions: map[string]Exclusion{}, Roster: map[string]Entry{}, Level: unresponsiveLevel,
+		Exclusions: map[string]Exclusion{}, Roster: map[string]Entry{}, Level: fleetlevel.Known,
 	}}
-	if s.level6 && !c.upgraded {
-		view.common.Level = rosterTagLevel - 1
-	}
-	if s.without == noMajority {
-		view.common.Level = rosterTagLevel
+	if c.upgraded {
+		view.common.Level++
 	}
 	if s.without == noConfig {
 		view.common.Configs, view.common.Changes = nil, 0
@@ -346,6 +342,9 @@ func (s *simulation) view(c simCommon) *simView {
 	}
 	view.common.Names, view.common.Stage = sortedKeys(view.common.Roster), s.stageOf(c)
 	view.digest = view.common.Digest()
+	if s.without == noTag {
+		copy(view.digest[1:4], view.digest[4:]) // no two views have the same tag
+	}
 	s.views[c] = view
 	return view
 }
@@ -419,6 +418,11 @@ func (s *simulation) mutate(p Peer, view *simView, j int) Peer {
 		p.Wave = 0
 	case noKeptLost:
 		p.Kept = p.Kept && !p.Failed
+	case noMajority:
+		waitsForWave := p.Wave > 0 && !p.Updating
+		if p.Failed && waitsForWave && view.common.Excluded(simNames[j]) {
+			p.Version = Version{}
+		}
 	case noSkip:
 		if view.common.Excluded(simNames[j]) {
 			p.Home = 0
@@ -462,7 +466,7 @@ func (s *simulation) mutateAcks(t Turn, said AckedViews) AckedViews {
 	switch s.without {
 	case noConfirm:
 		said = t.dropStaleAcks(said)
-	case noRemember:
+	case noRemember, noTag:
 		said.KnownBy = nil
 	case noWitness:
 		said.KnownBy = slices.DeleteFunc(slices.Clone(t.View.Names), func(node string) bool { return !t.Peers[node].Failed })

@@ -37,7 +37,7 @@ func (s *simulation) up(i int) bool {
 	return s.hosts[i].exists && !s.hosts[i].down && !s.hosts[i].frozen
 }
 
-// upgrade takes a fleet from level 6 to the present level.
+// upgrade raises the fleet level.
 func (s *simulation) upgrade(i int) {
 	if h := s.hosts[i]; s.up(i) && !h.common.upgraded {
 		h.common.upgraded = true
@@ -261,7 +261,7 @@ func (s *simulation) stick(int) {
 // failLate fails the pod of a host that has finished its turn. The host does not report that it is stuck, as in a paused update.
 func (s *simulation) failLate(int) {
 	for i, h := range s.hosts {
-		if s.up(i) && !s.level6 && h.available && !h.updating && h.runs == s.current(h.common) && !s.isKept(i) {
+		if s.up(i) && h.available && !h.updating && h.runs == s.current(h.common) && !s.isKept(i) {
 			h.failedLate = true
 			s.note("the next failure of %s halts the update", simNames[i])
 			s.fail(i)

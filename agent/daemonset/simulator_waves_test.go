@@ -45,7 +45,7 @@ func (s *simulation) isOf(stage simStage, c simCommon) bool {
 }
 
 func (s *simulation) stageOf(c simCommon) Stage {
-	if s.versions[c.version].waves == 0 || c.blind {
+	if s.versions[c.version].waves == 0 {
 		return Stage{}
 	}
 	stage := Stage{Waves: simLastWave, Stored: fmt.Sprint(c.stage)}
@@ -230,7 +230,7 @@ func (s *simulation) follow(i int) {
 		s.flaw = fmt.Sprintf("%s starts, and its wave is not open", simNames[i])
 	}
 	for j, o := range s.hosts {
-		if j == i || !o.updating || s.setBacks > 0 {
+		if j == i || !o.updating {
 			continue
 		}
 		x, y, last, first := i, j, h.common, o.started // of the two views, the later one counts
@@ -309,18 +309,8 @@ func (s *simulation) toggleWindow(i int) {
 	}
 }
 
-// setBack gives a host an agent that knows no waves, or one that does.
-func (s *simulation) setBack(i int) {
-	if h := s.hosts[i]; s.up(i) {
-		h.common.blind, s.late = !h.common.blind, true
-		s.setBacks++
-		s.note("the agent of %s knows no waves: %t", simNames[i], h.common.blind)
-		s.restart(i)
-	}
-}
-
 // wavePowers are what else may happen in an update in waves.
-var wavePowers = []func(*simulation, int){(*simulation).relabel, (*simulation).promote, (*simulation).setBack, (*simulation).failCheck}
+var wavePowers = []func(*simulation, int){(*simulation).relabel, (*simulation).promote, (*simulation).failCheck}
 
 // askUser lets a user go on where the update asks for one.
 func (s *simulation) askUser() (asked bool) {

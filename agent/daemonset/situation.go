@@ -57,17 +57,7 @@ func (s *situation) isRollback() bool { return s.view.RolledBackFrom != "" }
 
 func (s *situation) isPaused() bool { return Paused(s.view.DaemonSet) }
 
-func (s *situation) isProtected() bool {
-	return s.view.Common.Level >= protectionLevel && protect.IsOn(s.view.DaemonSet.Annotations)
-}
-
-// reviewLevel is fleetlevel.Level10, from which a status has a trial.Health.
-const reviewLevel = 10
-
-// checksVerdict reports whether the rules of "Checking the verdict" in docs/design/rollouts.md apply.
-func (s *situation) checksVerdict() bool {
-	return s.view.Common.Level >= reviewLevel && s.isProtected()
-}
+func (s *situation) isProtected() bool { return protect.IsOn(s.view.DaemonSet.Annotations) }
 
 // ownWave returns the number of this host's wave; 0 if there are no waves.
 func (s *situation) ownWave() uint {

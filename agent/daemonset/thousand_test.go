@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -104,8 +105,8 @@ func newLargeFleet(n, budget int) *largeFleet {
 		f.number[f.names[i]] = i
 		roster[f.names[i]] = Entry{Number: 1}
 	}
-	f.old = Common{Generation: 1, Hash: [32]byte{1}, Roster: roster}
-	f.view = Common{Generation: 2, Hash: [32]byte{2}, Roster: roster}
+	f.old = Common{Generation: 1, Hash: [32]byte{1}, Roster: roster, Level: fleetlevel.Known}
+	f.view = Common{Generation: 2, Hash: [32]byte{2}, Roster: roster, Level: fleetlevel.Known}
 	f.digest = f.view.Digest()
 	said := AckedViews{Entry: 1, Version: f.old.Version(), Views: []Digest{f.old.Digest()}}
 	for range n {

@@ -10,9 +10,6 @@ import (
 // This file collects the evidence about the watched pod, decides whether the pod has passed or was disrupted too often, and reports the
 // evidence to other hosts. See "The trial of a revision" in docs/design/rollouts.md.
 
-// reportLevel is fleetlevel.Level9, from which a status has a trial.Report.
-const reportLevel = 9
-
 // recordEvidence adds the latest events of the watched pod to its record.
 func (a *attempt) recordEvidence() {
 	w := &a.m.Watch
@@ -142,7 +139,7 @@ func (a *attempt) isVouchedFor() bool {
 
 // trialReport returns the evidence for this host's status s.
 func (a *attempt) trialReport(s *Status, heldByWave bool) (r trial.Report) {
-	if a.view.Common.Level < reportLevel || a.view.DaemonSet == nil || !s.Placed {
+	if a.view.DaemonSet == nil || !s.Placed {
 		return r
 	}
 	m, hasCurrent := a.m, a.hasCurrentPod()

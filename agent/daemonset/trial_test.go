@@ -26,7 +26,7 @@ func newCanary(t *testing.T, annotations map[string]string, change ...func(*upda
 	ds.Annotations = map[string]string{AnnotationWaves: "!other", AnnotationWaveSoak: "10m", AnnotationOnFailure: "Rollback"}
 	maps.Copy(ds.Annotations, annotations)
 	c := &canary{updater: newUpdater(t, ds, "host-02", "host-03"), started: t0}
-	c.view.Waves, c.view.Common.Stage, c.view.Common.Level = WavesOf(ds), Stage{Waves: 2, Number: 1}, reportLevel
+	c.view.Waves, c.view.Common.Stage = WavesOf(ds), Stage{Waves: 2, Number: 1}
 	for node := range c.view.Others {
 		c.hear(node, func(w *PeerStatus) { w.Wave, w.Status.Aside, w.Status.Code, w.Status.Detail = 2, true, CodeWave, "2/2" })
 	}
@@ -335,7 +335,7 @@ func TestALaterWaveDoesNotWaitForAFewFailingHosts(t *testing.T) {
 		}
 		u := newUpdater(t, makeDS(), hosts...)
 		u.view.DaemonSet.Annotations = map[string]string{AnnotationWaves: "first; second", AnnotationWaveSoak: "10m"}
-		u.view.Waves, u.view.Common.Stage, u.view.Common.Level = WavesOf(u.view.DaemonSet), Stage{Waves: 3, Number: 3}, reportLevel
+		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 3, Number: 3}
 		for i, node := range hosts {
 			u.hear(node, func(w *PeerStatus) {
 				done(w)
@@ -359,7 +359,7 @@ func TestAGoodRevisionStaysGood(t *testing.T) {
 	unready := heard(t, c.loseReadiness().Status)
 
 	broken := newUpdater(t, makeDS(), "host-02")
-	broken.view.Common.Level, broken.o.Pods[0].Ready = reportLevel, false
+	broken.o.Pods[0].Ready = false
 	broken.plan()
 	broken.o.Pods = []Pod{makePod(2, revB, func(p *Pod) { p.UID = podUID })}
 
@@ -449,7 +449,7 @@ func TestOnlyAHostThatTriesAnnouncesAFailure(t *testing.T) {
 	} {
 		u := newUpdater(t, makeDS(withRollback), "host-02")
 		u.view.DaemonSet.Annotations[AnnotationWaves] = c.waves
-		u.view.Waves, u.view.Common.Stage, u.view.Common.Level = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: 1}, reportLevel
+		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: 1}
 		u.o.Warm = []Warm{{UID: "warm", Revision: revB, Since: t0, Trouble: c.trouble, TroubleSince: t0}}
 		if at := u.planAfter(time.Minute).Status.Trial.FailsAt; at.Equal(t0.Add(defaultDeadline)) != c.want {
 			t.Errorf("%s: the update fails at %v", name, at)

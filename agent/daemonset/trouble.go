@@ -36,7 +36,7 @@ func (a *attempt) recordTrouble(before trial.Record, exit trial.Exit) {
 	if a.isFuture(t.Began, t.LastKill) {
 		*t = trouble{}
 	}
-	if !a.checksVerdict() || r.Late == 0 {
+	if !a.isProtected() || r.Late == 0 {
 		return
 	}
 	beginsSeries := t.Began.IsZero() || r.Last.Sub(before.Last) >= repeatTime
@@ -82,7 +82,7 @@ func (a *attempt) killsCountUntil() time.Time {
 
 // toleratesBlips reports whether the DaemonSet is protected, and the update to the watched pod's revision is complete or was superseded.
 func (a *attempt) toleratesBlips() bool {
-	if !a.checksVerdict() {
+	if !a.isProtected() {
 		return false
 	}
 	return !a.watchesCurrent() || !a.isIncomplete()

@@ -33,8 +33,6 @@ type Peer struct {
 	SteppedAside bool
 	// Failed is set if the host is unreachable or unresponsive.
 	Failed bool
-	// Deprecated: The rule ignores Quiet, because statuses also arrive through other hosts.
-	Quiet bool
 
 	failing bool // its pod of the current revision has failed after its turn, whether or not that halts the update
 	absent  bool // it waits for its first pod, so it has none that could be unavailable
@@ -188,7 +186,7 @@ func (t Turn) Rule(own SelfState, m Memory, acked AckedViews) Ruling {
 func (r *Ruling) ackView(t Turn, own SelfState) {
 	r.Acknowledge = t.Digest
 	last := r.Said.lastView()
-	joined := t.AcksJoins && t.View.hasRosterTag() && last.rosterTag() != t.Digest.rosterTag()
+	joined := t.AcksJoins && last.rosterTag() != t.Digest.rosterTag()
 	hasAckedVersion := r.Said.Version == t.View.Version() && last != (Digest{})
 	if hasAckedVersion && !r.Pending && !joined {
 		r.Acknowledge = last
@@ -249,7 +247,7 @@ func (r *Ruling) canStart(t Turn) bool {
 
 	// A failed peer will not learn of this host, so this host steps aside and does not block the hosts after it. If the failed peers use up
 	// the budget, no host can start anyway.
-	r.Abstain = t.View.hasRosterTag() && failedStranger && failed < budget
+	r.Abstain = failedStranger && failed < budget
 
 	// No host starts while a host of a closed wave may be in its turn, whatever the budget is.
 	if len(outsideWave) > 0 {
@@ -296,7 +294,7 @@ func (t Turn) addsToBudget(p Peer) bool {
 		return true
 	}
 	// A failed peer counts against the budget under all later views of its version, so a change of the roster must not shrink the budget too.
-	return t.View.hasRosterTag() && p.Failed && p.Version == t.View.Version()
+	return p.Failed && p.Version == t.View.Version()
 }
 
 // blockingCode returns why a host counts against the budget; CodeNone if it does not. The first case that applies decides.

@@ -19,8 +19,6 @@ type View struct {
 	DaemonSet *appsv1.DaemonSet
 	// Generation is the version's generation. It becomes Status.ObservedGeneration once the host has acted on this view.
 	Generation int64
-	// Deprecated: Plan ignores Received, because a version that keeps the revision restarts no deadline.
-	Received time.Time
 	// Revision is the hash of the current revision (see NextHistory). If it is empty, no pod is started or replaced.
 	Revision string
 	// Config identifies the contents of the ConfigMaps and Secrets that belong to the revision together with the template (see
@@ -29,9 +27,8 @@ type View struct {
 	// Common is the input of the rule of rolling updates that all hosts share. Digest is its digest, which the caller caches.
 	Common Common
 	Digest Digest
-	// Waves is the result of WavesOf. TooOld lists the hosts whose picketd does not support waves; the update waits for them.
-	Waves  []Wave
-	TooOld string
+	// Waves is the result of WavesOf.
+	Waves []Wave
 	// Earlier are the earlier revisions that pods can be created from, oldest first. Ran: Revision has been available on all hosts.
 	Earlier []string
 	Ran     bool
@@ -56,8 +53,6 @@ type PeerStatus struct {
 	Told   bool // the host has reported a status
 	// Failed is set if the host is unreachable or unresponsive.
 	Failed bool
-	// Deprecated: The rule ignores Quiet, because statuses also arrive through other hosts.
-	Quiet bool
 	// Wave is the host's wave according to its labels; 0 if there are no waves.
 	Wave uint
 	// Reaped: see Peer. Only updates in waves consider such hosts.

@@ -8,7 +8,7 @@ import "slices"
 // awaitedPeers returns the live peers whose acknowledgment is due. The caller measures for how long, and then sets Peer.Failed.
 // pending is whether some pod is of an older revision, and idle whether hosts may hold back their acknowledgments.
 func (t Turn) awaitedPeers(pending, idle bool) []string {
-	if t.View.Level < unresponsiveLevel || len(t.Peers) == 0 {
+	if len(t.Peers) == 0 {
 		return nil
 	}
 	var excluded, behind []string
@@ -43,16 +43,13 @@ func (t Turn) liftable(returned []string) []string {
 	return slices.DeleteFunc(slices.Clone(returned), func(node string) bool {
 		p := t.Peers[node]
 		withholds := p.Told && p.Version == t.View.Version() && p.View == p.View.markLapsed()
-		return t.View.Level >= unresponsiveLevel && !p.Failed && !withholds
+		return !p.Failed && !withholds
 	})
 }
 
 // skippedByMinority returns the excluded hosts that had acknowledged the version, unless a majority has acknowledged the view.
 // They may be alive behind a network partition, and have everything that they need to begin their wave.
 func (t Turn) skippedByMinority() (skipped []Blocker) {
-	if t.View.Level < unresponsiveLevel {
-		return nil
-	}
 	for _, node := range sortedKeys(t.View.Exclusions) {
 		isExcludedMember := t.View.Excluded(node) && !t.View.Roster[node].Out
 		if isExcludedMember && t.mayHaveApplied(t.Peers[node]) {

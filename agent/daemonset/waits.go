@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The hosts that a host waits for change with nearly every status of an update. From fleet level 7, a waiting host sends CodeAwaitingTurn
-// instead, and each receiver derives these hosts from the statuses that it has anyway.
+// The hosts that a host waits for change with nearly every status of an update. So a waiting host sends CodeAwaitingTurn instead, and
+// each receiver derives these hosts from the statuses that it has anyway.
 
 // derivedCodes are the reasons that a receiver can derive, in the order of planner.blockedBy. CodeFailed is not among them, because only the
 // waiting host knows which hosts it cannot reach.

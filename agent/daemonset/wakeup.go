@@ -91,7 +91,7 @@ func (p *planner) awaitStatusChange() {
 	if !s.Placed {
 		return
 	}
-	if p.checksVerdict() {
+	if p.isProtected() {
 		a.awaitFailure(pod)
 	}
 	if s.Trial.Health.Has(trial.Restored) {

@@ -10,9 +10,6 @@ import (
 // This file begins and ends the watch of a new pod, and moves the pod from phase to phase. judge.go decides whether the pod has failed, and
 // verdict.go what that means for the update. See "Late failures" in docs/design/rollouts.md.
 
-// watchLevel is fleetlevel.Level8. Older hosts cannot read a verdict.
-const watchLevel = 8
-
 const (
 	minWatchTime = protect.MinWatchTime
 	// repeatTime is how long the watch lasts after a single failure. A second failure within this time makes a pod unstable.
@@ -81,9 +78,7 @@ func (w *watch) forgive() { w.Record, w.Trouble = w.Record.Forgive(), trouble{} 
 
 func (w *watch) extendTo(t time.Time) { w.Until = latestOf(w.Until, t) }
 
-func (a *attempt) watchesUpdates() bool {
-	return a.view.Common.Level >= watchLevel && !isOnDelete(a.view.DaemonSet)
-}
+func (a *attempt) watchesUpdates() bool { return !isOnDelete(a.view.DaemonSet) }
 
 // beginWatch watches the pod of the current revision, unless a rollback restores it.
 func (a *attempt) beginWatch(ignored, onlyConfig bool) {
@@ -129,7 +124,7 @@ func (a *attempt) followPod(pod Pod) {
 	case pod.Kept && w.Verdict.Halts():
 		w.Revision = pod.Revision // this revision retains the change that failed
 	case a.view.isNew(pod) && a.leadsOtherWaves():
-		a.beginWatch(pod.Unstable, false) // the pod is from before the fleet level was raised, or the memory was lost
+		a.beginWatch(pod.Unstable, false) // the memory is lost, or from a release without watches
 	default:
 		*w = watch{}
 	}

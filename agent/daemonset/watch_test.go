@@ -10,14 +10,13 @@ import (
 )
 
 // newWatcher returns a host that has replaced its pod a minute ago, in a fleet whose other hosts are done.
-func newWatcher(t *testing.T, level uint, hosts int) *updater {
+func newWatcher(t *testing.T, hosts int) *updater {
 	var others []string
 	for i := range hosts - 1 {
 		others = append(others, fmt.Sprintf("host-%02d", i+2))
 	}
 	u := newUpdater(t, makeDS(), others...)
 	u.view.DaemonSet.Annotations = map[string]string{AnnotationOnFailure: "Rollback", AnnotationDeadline: "15"}
-	u.view.Common.Level = level
 	u.expect("", takeDown)
 	for _, node := range others {
 		u.hear(node, done)
@@ -44,7 +43,6 @@ func (u *updater) crashAgain() Decision {
 
 func TestPodOfAJoiningHostIsWatched(t *testing.T) {
 	u := newUpdater(t, makeDS(withRollback), "host-02", "host-03")
-	u.view.Common.Level = watchLevel
 	pod := makePod(2, revB, readySince(u.now)) // ready before the statuses of the other hosts arrived
 	pod.Created = u.now
 	u.o.Pods, u.o.Warm = []Pod{pod}, nil
@@ -55,7 +53,7 @@ func TestPodOfAJoiningHostIsWatched(t *testing.T) {
 }
 
 func TestLateFailuresNeedATenth(t *testing.T) {
-	u := newWatcher(t, watchLevel, 20)
+	u := newWatcher(t, 20)
 	if d := u.crashAgain(); d.Status.Stuck || d.Rollback {
 		t.Fatal("one of 20 pods fails the update")
 	}
@@ -71,9 +69,6 @@ func TestLateFailuresNeedATenth(t *testing.T) {
 }
 
 func TestLateFailuresThatAreIgnored(t *testing.T) {
-	if d := newWatcher(t, watchLevel-1, 2).crashAgain(); d.Status.Verdict != verdictNone || d.Memory.Watch != (watch{}) {
-		t.Errorf("below the level: %+v", d.Memory)
-	}
 	for name, change := range map[string]func(*updater){
 		"relabeled":        func(u *updater) { u.view.Revision, u.o.Pods[0].Revision, u.o.Pods[0].Kept = "cccc", "cccc", true },
 		"after a rollback": func(u *updater) { u.view.RolledBackFrom = "cccc" },
@@ -84,7 +79,7 @@ func TestLateFailuresThatAreIgnored(t *testing.T) {
 			u.planAfter(time.Minute)
 		},
 	} {
-		u := newWatcher(t, watchLevel, 2)
+		u := newWatcher(t, 2)
 		change(u)
 		if d := u.crashAgain(); d.Status.Stuck || d.Rollback {
 			t.Errorf("%s: %+v", name, d.Memory)
@@ -93,7 +88,7 @@ func TestLateFailuresThatAreIgnored(t *testing.T) {
 }
 
 func TestLateFailureAfterARebootInTheWatch(t *testing.T) {
-	u := newWatcher(t, watchLevel, 2)
+	u := newWatcher(t, 2)
 	u.o.Memory.Watch.Restart(u.now.Add(time.Minute))
 	for _, d := range []time.Duration{time.Minute, 6 * time.Second, 4 * time.Second, time.Minute} {
 		u.planAfter(d)
@@ -105,7 +100,7 @@ func TestLateFailureAfterARebootInTheWatch(t *testing.T) {
 
 // A host that shuts down removes its pod.
 func TestLateFailureOutlastsThePod(t *testing.T) {
-	u := newWatcher(t, watchLevel, 2)
+	u := newWatcher(t, 2)
 	u.hear("host-02", tells(func(s *Status) { s.Revision, s.Updated, s.Unstable = revA, false, true }))
 	u.crashAgain()
 	u.o.Pods = nil
@@ -121,7 +116,7 @@ func TestLateFailureOutlastsThePod(t *testing.T) {
 }
 
 func TestLateFailureThatOutlastsAnOutage(t *testing.T) {
-	u := newWatcher(t, watchLevel, 2)
+	u := newWatcher(t, 2)
 	u.hear("host-02", tells(func(s *Status) { s.Revision, s.Updated, s.Unstable = revA, false, true }))
 	u.crashAgain()
 	u.hear("host-02", tells(func(s *Status) { s.Unstable = false }))
@@ -164,7 +159,7 @@ func TestRollbackSkipsWavesOnlyForTheFailedRevision(t *testing.T) {
 		u := newUpdater(t, makeDS(), "host-02")
 		u.view.DaemonSet.Annotations = map[string]string{AnnotationWaves: "zone=a", "picket.io/wave-soak": "Hold"}
 		u.view.Waves, u.view.RolledBackFrom = WavesOf(u.view.DaemonSet), revA
-		u.view.Common.Level, u.view.Common.Stage = watchLevel, Stage{Waves: 2}
+		u.view.Common.Stage = Stage{Waves: 2}
 		u.hear("host-02", tells(func(s *Status) { s.Revision, s.Aside = revision, true }))
 		if got := u.plan().Stage; got != want {
 			t.Errorf("beside a pod of revision %s, the next stage is %d, want %d", revision, got, want)

@@ -67,7 +67,7 @@ func (p *planner) needsNoWaves() bool {
 	if p.view.Ran {
 		return true
 	}
-	if failed == "" || p.view.Common.Level < watchLevel {
+	if failed == "" {
 		return false
 	}
 	found := false
@@ -114,7 +114,7 @@ func (p *planner) keptForRecovery(old Pod) (until time.Time, ok bool) {
 	}
 	// The host's wave is next, so the pod has the progress deadline. But each eviction would begin that deadline again for a pod that has
 	// never worked. A restored pod has no watch that would show that it is new.
-	isNew := p.Memory.Watch.covers(old) || p.checksVerdict()
+	isNew := p.Memory.Watch.covers(old) || p.isProtected()
 	if isStarting && isNew {
 		return until, false
 	}
@@ -145,7 +145,7 @@ func (p *planner) keepsOldPod() bool {
 	if p.isGated() {
 		return true
 	}
-	return p.checksVerdict() && p.awaitsWindow()
+	return p.isProtected() && p.awaitsWindow()
 }
 
 // isOverdue implements Turn.Overdue.
@@ -189,9 +189,6 @@ func (pod Pod) unavailableSince() time.Time {
 // waveReason returns the cause for a host that waits for its wave. A host that missed its wave is updated in the last wave.
 func (p *planner) waveReason() cause {
 	s, wave := p.view.Common.Stage, p.ownWave()
-	if p.view.TooOld != "" {
-		return cause{code: CodeNoWaves, detail: p.view.TooOld}
-	}
 	if !s.isAhead(wave) {
 		wave = s.Waves
 	}
@@ -225,7 +222,7 @@ func (s *Status) reportedWave() uint {
 // advanceStage sets Decision.Stage if the current stage is complete, and Decision.Untried.
 func (p *planner) advanceStage() {
 	s := p.view.Common.Stage
-	if s.Waves == 0 || p.view.TooOld != "" || p.isPaused() {
+	if s.Waves == 0 || p.isPaused() {
 		return
 	}
 	self := PeerStatus{Status: p.Status, Told: true, Wave: p.ownWave()}.Peer(p.view.Revision)
@@ -249,5 +246,5 @@ func (p *planner) advanceStage() {
 func (p *planner) mayHaveSkippedWaves() bool {
 	s := p.view.Common.Stage
 	isUnderWay := !s.IsLast() && !s.Failed
-	return p.checksVerdict() && s.HasEnded(1) && isUnderWay
+	return p.isProtected() && s.HasEnded(1) && isUnderWay
 }

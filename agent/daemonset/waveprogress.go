@@ -17,17 +17,14 @@ import (
 type WaveProgress struct {
 	Waves   []Wave
 	Stage   Stage
-	TooOld  string // see View
-	Untried bool   // see Decision
-	Recent  bool   // this host has just started or received the version, so it may still lack statuses
+	Untried bool // see Decision
+	Recent  bool // this host has just started or received the version, so it may still lack statuses
 	Window  window.State
 	Check   *wavecheck.Round // this host's last round; nil unless the open wave has a check
 	Failure *failure.Failure // the failure that stands, if any; only NewWhyInWaves reads it
 	// SkipsCanary is set if all hosts get the revision at once although the DaemonSet is protected, as after replace --force.
 	SkipsCanary bool
 }
-
-const wavesUnsupported = "does not support waves: upgrade it, or remove the annotation " + AnnotationWaves
 
 // waveTitle returns a text such as "wave 1 of 4 (canary=true)".
 func (c WaveProgress) waveTitle(wave uint) string {
@@ -67,8 +64,6 @@ func (c WaveProgress) Refusal(all, pending bool) string {
 	switch {
 	case len(c.Waves) == 0:
 		return "the DaemonSet has no waves; define them with the annotation " + AnnotationWaves
-	case c.TooOld != "":
-		return "picketd on " + c.TooOld + " " + wavesUnsupported
 	case !pending:
 		return "all hosts already run the current revision"
 	case c.Stage.IsLast() || c.Stage.Number == stageAwaiting(c.Stage.Waves):
@@ -143,8 +138,6 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 	switch {
 	case !pending && len(unreachable) == 0:
 		return Position{}
-	case c.TooOld != "":
-		p.State = WaveStuck
 	case c.Stage.Failed:
 		p.State, p.WaitsFor = WaveStuck, nil
 	case !open:
@@ -257,8 +250,6 @@ func (c WaveProgress) describeWave(p Position) string {
 		return title + " has failed its check"
 	case c.awaitsCheck(p):
 		return title + " ends when its check passes on a door"
-	case c.TooOld != "":
-		return "picketd on " + c.TooOld + " " + wavesUnsupported
 	case p.State == WaveWaiting && len(p.WaitsFor) > 0:
 		return title + " begins when " + hostsHave(p.WaitsFor) + " acknowledged it"
 	case p.State == WaveWaiting:

@@ -203,7 +203,7 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 		return Named(b.matchingHosts(isAside)) + " cannot create the new pod" + hint, command
 	case reason == BlockedByWave:
 		return wave, promoteCommand(b.ds)
-	case reason == BlockedByStuckWave && b.course.TooOld == "" && wave != "":
+	case reason == BlockedByStuckWave && wave != "":
 		return b.describeStuckWave(wave)
 	case reason == BlockedByStuckWave:
 		return wave, ""

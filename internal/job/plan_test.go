@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // describeReport returns the state of a Job and of each host, one per line.
@@ -346,7 +347,7 @@ func largeFleet(hosts int, state State) (View, Self) {
 	j := simSpec{parallelism: 10, soak: "0s"}.object("uid", t0)
 	v := View{Job: j, DaemonSet: AsDaemonSet(j), Others: map[string]daemonset.PeerStatus{}}
 	v.Waves = daemonset.WavesOf(v.DaemonSet)
-	v.Common = daemonset.Common{Roster: map[string]daemonset.Entry{}, Stage: daemonset.Stage{Waves: 3, Number: 5}}
+	v.Common = daemonset.Common{Level: fleetlevel.Known, Roster: map[string]daemonset.Entry{}, Stage: daemonset.Stage{Waves: 3, Number: 5}}
 	for i := range hosts {
 		name := fmt.Sprintf("host-%04d", i)
 		v.Scope.Hosts, v.Common.Roster[name] = append(v.Scope.Hosts, name), daemonset.Entry{Number: 1}

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // This file has the simulator's model of one host: its machine, its pods, and the agent that executes decisions.
@@ -258,6 +259,7 @@ func (s *simulation) viewOf(h *simHost, j *simJob) View {
 		Job: version.object, Scope: version.scope, DaemonSet: j.derived, Waves: j.waves, Revision: "rev", Others: s.others, Finish: stored.finish,
 		Window: s.window.At(h.clock(s.now)),
 		Common: daemonset.Common{
+			Level:      fleetlevel.Known,
 			Generation: version.generation, Hash: [32]byte{byte(version.hash), byte(version.hash >> 8)}, Roster: s.roster,
 			Stage: daemonset.Stage{Waves: uint(len(j.waves)), Number: stored.stage, Inherited: version.generation > 1},
 		},

@@ -4,7 +4,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -35,15 +34,13 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 	d.Common, d.Config = m.CommonOf(name, d)
 	_, d.ConfigRewritten = m.specs.LastRewrite(d)
 	waves := len(d.Waves)
-	if !fleetlevel.HostBelow6(m.KnownLevel) {
-		d.Waves = daemonset.WavesOf(d.Object)
-	}
+	d.Waves = daemonset.WavesOf(d.Object)
 	d.Common.Stage = m.stageOf(name, d)
 	plan := d.PlanOf()
 	if len(d.Waves) != waves || (waves > 0 && plan != d.Stage.Plan) {
 		d.Peers.Clear() // the cache has the wave of each host
 	}
-	d.Stage.Record(plan, d.Common.Stage, m.Now())
+	d.Stage.Plan = plan
 	d.Digest, d.ViewStale = d.Common.Digest(), false
 }
 

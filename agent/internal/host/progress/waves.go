@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -45,27 +44,9 @@ func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
 		d.WakeUpBy(lateAt(d))
 	}
 	return daemonset.WaveProgress{
-		Waves: d.Waves, Stage: d.Common.Stage, TooOld: m.HostsWithoutWaves(d), Untried: d.Stage.Untried, Window: d.Window(m.Now()), Check: d.LastCheck(),
+		Waves: d.Waves, Stage: d.Common.Stage, Untried: d.Stage.Untried, Window: d.Window(m.Now()), Check: d.LastCheck(),
 		Recent: recent, SkipsCanary: d.SkipsCanary(),
 	}
-}
-
-// HostsWithoutWaves lists the reachable hosts whose release does not support waves; "" if there are none. They block updates in waves,
-// because they never agree on the view.
-func (m *Manager) HostsWithoutWaves(d *specs.Entry) string {
-	if len(d.Waves) == 0 || fleetlevel.Level6.EnabledAt(m.Fleet.Level()) {
-		return ""
-	}
-	var old []string
-	for _, name := range m.hosts.RosterNames {
-		if n, ok := m.hosts.Nodes[name]; name != m.Node.Name && m.hosts.Members[name].Alive && (!ok || fleetlevel.HostBelow6(n.Report.Level)) {
-			old = append(old, name)
-		}
-	}
-	if len(old) == 0 {
-		return ""
-	}
-	return daemonset.Named(old)
 }
 
 // ApplyStage records that the stored stage of an update has changed.

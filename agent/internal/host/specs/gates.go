@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -77,11 +76,8 @@ type WaveCheck struct {
 	Running bool
 }
 
-// CheckQuery returns the query that waves must pass, or "". An earlier release would end waves without it.
+// CheckQuery returns the query that waves must pass, or "".
 func (d *Entry) CheckQuery() string {
-	if !fleetlevel.Level8.EnabledAt(d.Common.Level) {
-		return ""
-	}
 	return d.Object.Annotations[wavecheck.Annotation]
 }
 

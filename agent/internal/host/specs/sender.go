@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 const (
@@ -26,10 +25,7 @@ type statusSender struct {
 
 // StatusToSend returns the status for other hosts, and schedules a plan for changes that it holds back. With flush, it does not batch.
 func (d *Entry) StatusToSend(decision daemonset.Decision, flush bool, now time.Time) daemonset.Status {
-	w, s := &d.sender, decision.Status
-	if fleetlevel.Level7.EnabledAt(d.Common.Level) {
-		s = s.WithoutBlockers()
-	}
+	w, s := &d.sender, decision.Status.WithoutBlockers()
 	if !flush && len(d.Common.Roster) >= batchFrom {
 		if hold, until := w.holdsBack(s, decision.AckUnused, now); hold {
 			if !until.IsZero() {

@@ -66,23 +66,5 @@ func (p *runtimeProbe) MarkWarm(warm []daemonset.Warm) {
 type stageCheck struct {
 	Untried bool // see daemonset.Decision.Untried
 
-	Plan   objects.Plan // of the last view; zero before the first one
-	number uint         // the stage in the last view
-	// JumpedAt is when the update skipped stages and reached the last stage; zero if that needs no check any more.
-	JumpedAt time.Time
-	Before   uint // the stage before the jump
-}
-
-// Record records the stage of a new view.
-func (c *stageCheck) Record(plan objects.Plan, s daemonset.Stage, now time.Time) {
-	if plan != c.Plan {
-		c.number, c.JumpedAt = 0, time.Time{}
-	}
-	switch {
-	case !s.IsLast():
-		c.JumpedAt = time.Time{}
-	case c.Plan != objects.Plan{} && !daemonset.Stage{Waves: s.Waves, Number: c.number}.IsReleased():
-		c.JumpedAt, c.Before = now, c.number
-	}
-	c.Plan, c.number = plan, s.Number
+	Plan objects.Plan // of the last view; zero before the first one
 }

@@ -101,7 +101,7 @@ func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerR
 	if fleetlevel.Level10.EnabledAt(m.Fleet.Level()) && isRestored(d.Object, stored) && !revisionmeta.WasAvailable(judged[len(judged)-1]) {
 		judged = stored // the failed update or an outage may have broken its pods
 	}
-	return daemonset.DeferOutcome(stored, next(judged), m.Fleet.Level())
+	return daemonset.DeferOutcome(stored, next(judged))
 }
 
 // isRestored reports whether a rollback, or an undo of an update that had not succeeded, has made the current revision current.

@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/host/progress"
@@ -80,7 +79,7 @@ func New(env *core.Env, specs *specs.Manager, localPods *localpods.Manager, prog
 
 func (m *Manager) isCompared(d *specs.Entry) bool {
 	hasWaves := d.Object != nil && len(d.Waves) > 0
-	return hasWaves && fleetlevel.Level10.EnabledAt(m.Fleet.Level()) && protect.AnomalyPolicy(d.Object.Annotations) != protect.AnomalyIgnore
+	return hasWaves && protect.AnomalyPolicy(d.Object.Annotations) != protect.AnomalyIgnore
 }
 
 // Follow passes the result of a plan to Measure. It runs in the loop.

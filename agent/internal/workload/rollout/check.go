@@ -13,7 +13,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -175,7 +174,7 @@ func (m *Manager) checkedWave(d *specs.Entry, wave uint) wavecheck.Wave {
 	w := wavecheck.Wave{First: wave == 1, Soak: d.Waves[wave-1].Soak, Hold: d.Waves[wave-1].Hold}
 	w.Alone = d.Object.Status.UpdatedNumberScheduled == d.Object.Status.DesiredNumberScheduled
 	w.MaxRestarts, w.MaxRestartsSet = daemonset.MaxRestarts(d.Object)
-	if protect.IsOn(d.Object.Annotations) && fleetlevel.Level9.EnabledAt(d.Common.Level) {
+	if protect.IsOn(d.Object.Annotations) {
 		w.MaxSilence, w.SilentSince = protect.ProgressDeadline(d.Object.Annotations), d.Check.Round.SilentSince
 	}
 	revision := specs.CurrentRevision(d.Revisions)

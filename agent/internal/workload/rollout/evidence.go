@@ -30,7 +30,7 @@ import (
 // PathCause is where a door asks a host why a revision has failed on it.
 const PathCause route.Pattern = cluster.PeerPath + "cause/{namespace}/{name}/{revision}"
 
-// ServeCause serves PathCause. The response has no text from a container, because a door of an earlier release would store it.
+// ServeCause serves PathCause. The response has no text from a container, because the door stores it for all hosts.
 func (m *Manager) ServeCause(w http.ResponseWriter, r *http.Request) {
 	revision, err := strconv.ParseInt(r.PathValue("revision"), 10, 64)
 	if err != nil {
@@ -110,7 +110,7 @@ func (m *Manager) evidenceOf(ctx context.Context, name types.NamespacedName, d *
 func (m *Manager) keepEvidence(ctx context.Context, name types.NamespacedName, d *specs.Entry, uid types.UID) {
 	h, ok := m.localPods.Pods.ByUID[uid]
 	isDaemonSet := d.Object != nil && d.Job == nil
-	if !ok || !isDaemonSet || !m.storesFailures() {
+	if !ok || !isDaemonSet {
 		return
 	}
 	hash := revisionOf(h.Pod)

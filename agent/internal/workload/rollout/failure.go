@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/specs"
@@ -31,7 +30,7 @@ const (
 // recordFailure stores why the current revision has failed, if it has and this host is a door. It first asks the failed host for the cause,
 // and returns true while it waits for the response.
 func (m *Manager) recordFailure(ctx context.Context, name types.NamespacedName, d *specs.Entry, rollsBack bool) (awaitsCause bool) {
-	if !m.storesFailures() || !m.isActiveDoor() {
+	if !m.isActiveDoor() {
 		return false
 	}
 	if d.HasRetryPassed() {
@@ -64,8 +63,6 @@ func (m *Manager) recordFailure(ctx context.Context, name types.NamespacedName, 
 func isInquiryAbout(q *specs.Inquiry, f failure.Failure) bool {
 	return q.Failure.Revision == f.Revision && q.Failure.Host == f.Host
 }
-
-func (m *Manager) storesFailures() bool { return fleetlevel.Level9.EnabledAt(m.Fleet.Level()) }
 
 func hasStuckHost(d *specs.Entry) bool {
 	for _, peer := range d.Peers.ByHost {
@@ -155,9 +152,6 @@ func (m *Manager) storeFailures(name types.NamespacedName, d *specs.Entry, list 
 
 // commitFailedCheck stores a failed stage together with the values of the last round, which only this door knows.
 func (m *Manager) commitFailedCheck(name types.NamespacedName, d *specs.Entry, stage cluster.Write) error {
-	if !m.storesFailures() {
-		return m.Commit([]cluster.Write{stage})
-	}
 	return m.commitWithFailures(name, d, d.Failures.With(ofCurrentRevision(d, failure.OfCheck(d.Check.Round))), stage)
 }
 

@@ -70,8 +70,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	mergeWait := m.conflicts.WaitForMergeUntil(d)
 	nodeWait := m.localPods.AwaitNode(name, d, now)
 	contentsWait := m.secrets.AwaitContents(d, now)
-	stageWait := m.reviewStage(name, d, now)
-	for _, until := range []time.Time{mergeWait, nodeWait, contentsWait, stageWait} {
+	for _, until := range []time.Time{mergeWait, nodeWait, contentsWait} {
 		if now.Before(until) {
 			d.WakeUpBy(until)
 			return

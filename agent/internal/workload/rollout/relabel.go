@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
@@ -35,7 +34,7 @@ func revisionOf(p *corev1.Pod) string { return p.Labels[appsv1.ControllerRevisio
 // relabelUnchanged gives the current revision to a pod that this revision does not change, which needs no turn. It runs before every
 // plan, so that the planner never replaces such a pod. See "Unchanged pods" in docs/design/rollouts.md.
 func (m *Manager) relabelUnchanged(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
-	if len(d.Revisions) == 0 || !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
+	if len(d.Revisions) == 0 {
 		return
 	}
 	all := m.localPods.Pods.ByOwner.Of(name)

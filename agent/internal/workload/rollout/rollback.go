@@ -6,13 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
@@ -35,7 +33,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		return
 	}
 	statuses := m.progress.StatusesOf(d) // any host may have a relabeled pod
-	back, from, whyNot := daemonset.Rollback(d.Object, m.historyForRollback(d), statuses)
+	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, statuses)
 	if back == nil {
 		text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", d.CurrentTitle(), whyNot)
 		if d.NoRollback != text { // every plan gets here, so each reason is reported once
@@ -48,10 +46,8 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	_, to, _ := strings.Cut(back.Annotations[daemonset.AnnotationRolledBack], ">")
 	text := fmt.Sprintf("revision %s failed and was rolled back to revision %s", d.CurrentTitle(), revisionmeta.Title(d.Revisions, to))
 	api.Manage(d.Object, back, restored.ByRollback)
-	if fleetlevel.Level8.EnabledAt(m.Fleet.Level()) { // an older door would not end the failure
-		back.Annotations[revisionmeta.AnnotationFailed] = from
-		restored.RequestPatch(back)
-	}
+	back.Annotations[revisionmeta.AnnotationFailed] = from
+	restored.RequestPatch(back)
 	err := m.registry.PutEarlier(restored.ByRollback, back)
 	if errors.Is(err, cluster.ErrUnseen) {
 		d.MarkDirty() // the loop is about to read another host's change of it
@@ -70,17 +66,4 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	}
 	m.Log.Warn(text, "daemonset", name)
 	m.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", d.Object), corev1.EventTypeWarning, reasons.RolledBack, text)
-}
-
-// historyForRollback returns the revisions from which all doors choose the same target. Doors below level 10 do not avoid an unproven one.
-func (m *Manager) historyForRollback(d *specs.Entry) []*appsv1.ControllerRevision {
-	if fleetlevel.Level10.EnabledAt(m.Fleet.Level()) {
-		return d.Revisions
-	}
-	history := slices.Clone(d.Revisions)
-	for i, r := range history {
-		history[i] = r.DeepCopy()
-		revisionmeta.SetUnproven(history[i], false)
-	}
-	return history
 }

@@ -22,7 +22,7 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 	}
 	m.progress.RefreshView(name, d)
 	if len(d.Waves) > 0 {
-		v.Waves, v.TooOld = d.Waves, m.progress.HostsWithoutWaves(d)
+		v.Waves = d.Waves
 	}
 	v.Earlier, v.Ran = daemonset.Earlier(d.Object, d.Revisions)
 	v.History, v.Fallback = d.Revisions, daemonset.Fallback(d.Revisions)
