@@ -106,9 +106,6 @@ func TestAHostThatFails(t *testing.T) {
 			}
 			return keys
 		}
-		if got := taints(); len(got) > 0 {
-			t.Errorf("the lost host has the taints %v, which a door of an earlier release would store", got)
-		}
 		if got := taints(); !slices.Equal(got, []string{corev1.TaintNodeUnreachable}) {
 			t.Errorf("the lost host has the taints %v", got)
 		}

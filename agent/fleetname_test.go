@@ -21,8 +21,8 @@ func withProdCertificates(t *testing.T, older bool, run func(t *testing.T, f *ag
 	t.Helper()
 	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
 		var err error
-		if f.Authority = agenttest.NewAuthority(t); !older {
-			f.Authority, _, err = pki.InitFleet(t.TempDir(), "prod", fleetlevel.Known, time.Now())
+		if f.Authority = agenttest.NewAuthority(t); older {
+			f.Authority, err = pki.NewAuthority("prod", time.Now()) // without a level
 		}
 		if err != nil {
 			t.Fatal(err)

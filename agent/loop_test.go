@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 )
@@ -311,7 +312,7 @@ func TestStrangeEvents(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		h.Fake.Emit(runtime.Event{Kind: runtime.EventExit, ContainerID: "other-0", PodUID: "other", ExitCode: 1})
-		h.Fake.Emit(runtime.Event{Kind: runtime.EventExit, ContainerID: string(h.OnlyPod().UID) + "-web-7", PodUID: string(h.OnlyPod().UID)})
+		h.Fake.Emit(runtime.Event{Kind: runtime.EventExit, ContainerID: podspec.LongContainerID(h.OnlyPod(), "web", 7), PodUID: string(h.OnlyPod().UID)})
 		h.Fake.Emit(runtime.Event{Kind: runtime.EventConnected})
 		h.After(time.Second)
 		if p := h.OnlyPod(); !wiring.PodReady(p) || p.Status.ContainerStatuses[0].RestartCount != 0 {

@@ -28,7 +28,6 @@ func TestCostOfOverrides(t *testing.T) {
 	}
 	measure := func(count int, manifest func(image string) string) figures {
 		return measureShare(t, hosts, 20, false, func(s *hostShare) {
-			s.FinishUpgrade()
 			s.LabelNode(map[string]string{"rack": "r99"})
 			s.overrides, s.manifest = count, manifest
 		})

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/wiring"
@@ -26,7 +27,7 @@ func TestPages(t *testing.T) {
 	cfg.Cluster.Bind, cfg.API.Listen, cfg.Metrics.Listen = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.Dashboard = wiring.DashboardConfig{Listen: "127.0.0.1:0", Proxy: "sso"}
 	now := time.Now()
-	authority, err := pki.NewAuthority("prod", now)
+	authority, _, err := pki.InitFleet(t.TempDir(), "prod", fleetlevel.Known, now)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -90,34 +90,31 @@ func TestBlockedPathsAreReported(t *testing.T) {
 }
 
 // HostProblems compares the findings with the messages.
-func TestHostsSendFindingsFromLevel8(t *testing.T) {
+func TestHostsSendFindings(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door := f.Hosts[0]
-		expect := func(text string, findings bool) {
+		expect := func(text string) {
 			t.Helper()
 			f.Within(2*time.Minute, "the door reports "+text, func() bool { return strings.Contains(door.HostProblems(), text) })
 			annotated := func(n *corev1.Node) bool { return n.Annotations[finding.Annotation] != "" }
-			if got := slices.ContainsFunc(core.ListCached[*corev1.Node](door.Loop.Env, nodes.Resource), annotated); got != findings {
-				t.Fatalf("%s: Nodes have findings: %t, want %t", text, got, findings)
+			if !slices.ContainsFunc(core.ListCached[*corev1.Node](door.Loop.Env, nodes.Resource), annotated) {
+				t.Fatalf("%s: no Node has findings", text)
 			}
 			f.Net.Heal()
 			f.Within(2*time.Minute, "the problem is over", func() bool { return door.HostProblems() == "" })
 		}
 		blockUDP := func(p clustertest.Traffic) bool { return !p.Stream && p.To == "host-04" }
 		f.Net.Drop(blockUDP)
-		expect("open UDP port", false)
-
-		f.Net.Drop(blockUDP)
-		expect("open UDP port", true)
+		expect("open UDP port")
 		f.Net.Drop(func(p clustertest.Traffic) bool { return p.Size > 1400 && p.To == "host-04" })
-		expect("requests time out", true)
+		expect("requests time out")
 
 		h := f.Prepare("new", false)
 		f.Hosts = append(f.Hosts, h)
 		f.Net.Drop(func(p clustertest.Traffic) bool { return p.Port == 9745 && (p.From == "new" || p.To == "new") })
 		h.Boot()
-		expect("new cannot join", true)
+		expect("new cannot join")
 	})
 }
 

@@ -13,7 +13,7 @@ func TestIdleLoopWakesOncePerTick(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.After(time.Second) // the ticks and the tasks are due at different times from now on
 		h.Apply(agenttest.WebOf("busybox:1", ""))
-		h.After(time.Minute)
+		h.After(20 * time.Minute) // the watch on the new pod ends
 		const idle, sample = 10 * time.Minute, 50 * time.Millisecond
 		rounds, last := 0, h.Loop.LastRound.Load()
 		for range idle / sample {

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/hosts"
@@ -52,7 +53,7 @@ func newOtherHosts(t *testing.T, fleet string, n int) *otherHosts {
 	t.Helper()
 	o := &otherHosts{t: t, fleet: fleet}
 	var err error
-	o.authority, err = pki.NewAuthority("picket", time.Now())
+	o.authority, _, err = pki.InitFleet(t.TempDir(), "picket", fleetlevel.Known, time.Now())
 	o.must(err)
 	o.trusted = x509.NewCertPool()
 	o.trusted.AppendCertsFromPEM(o.authority.CertificatePEM())
@@ -118,7 +119,6 @@ func (o *otherHosts) statuses(i, rounds int, say func(round int, say func(unit s
 	auth, roster, _ := o.voice(i)
 	s, err := cluster.OpenStatuses(o.scratch, o.fleet, o.names[i], auth, roster)
 	o.must(err)
-	s.SignTogether(func() bool { return true })
 	var said []cluster.Status
 	for round := range rounds {
 		say(round, func(unit string, body []byte) {
@@ -238,6 +238,7 @@ func (s *hostShare) boot() {
 	db.NoSync = true
 	f, err := wiring.OpenFleet(cfg, log, db, trust.Identity, time.Now)
 	s.must(err)
+	f.Peers = cluster.NewPeers(cluster.PeersConfig{Identity: f.Identity, Roster: f.Roster, Address: func(string) (string, bool) { return "", false }})
 	s.Loop, err = wiring.NewLoop(cfg, log, db, s.Fake, f)
 	s.must(err)
 	s.Loop.LeastWork = s.LeastWork

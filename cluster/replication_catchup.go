@@ -2,9 +2,7 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -294,11 +292,7 @@ func (c *CatchUp) runRosterCheck() {
 // fetchRoster fetches the notices that this host lacks from another host.
 func (c *CatchUp) fetchRoster(ctx context.Context, node string) error {
 	notices, err := c.call(ctx, node, pathRoster, c.roster.encodeSummary(), maxMessage)
-	var refused *refusedError
-	switch {
-	case errors.As(err, &refused) && refused.code == http.StatusBadRequest: // an earlier release, whose notices arrive by gossip
-		return nil
-	case err != nil:
+	if err != nil {
 		return err
 	}
 	return c.config.Membership.mergeNotices(notices)

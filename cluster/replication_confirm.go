@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/picketd/picket/cluster/internal/wire"
-	"github.com/picketd/picket/internal/sys/chans"
 )
 
 // Replication does not report which hosts have received a change. An administrator who withdraws access needs to know, so the host that
@@ -34,19 +32,10 @@ const (
 	confirmWithin = 30 * time.Second
 	// confirmAtOnce is how many hosts are asked at the same time.
 	confirmAtOnce = 128
-	// pollEvery is how often a host of an older release is asked whether it has received the change.
-	pollEvery = 200 * time.Millisecond
 )
 
 // ErrNotInEffect means that a host answers, but has not applied a change.
 var ErrNotInEffect = errors.New("the host is reachable, but has not applied the change")
-
-// Confirmer is a host that is asked to confirm a change. It may be this host.
-type Confirmer struct {
-	Node string
-	// Older means that the host's release does not serve confirmation requests. Such a host is polled until it has received the change.
-	Older bool
-}
 
 // Confirmation is a host's answer.
 type Confirmation struct {
@@ -59,64 +48,42 @@ type Confirmation struct {
 
 type confirmable struct {
 	request []byte
-	local   func() byte                                          // returns this host's answer
-	poll    func(ctx context.Context, node string) (bool, error) // reports whether a host of an older release has the change
+	local   func() byte // returns this host's answer
 }
 
-// ConfirmObject sends the current version of a small object to hosts, and returns their answers in the same order.
-func (r *Replication) ConfirmObject(ctx context.Context, key string, hosts []Confirmer) []Confirmation {
+// ConfirmObject sends the current version of a small object to hosts, and returns their answers in the same order. This
+// host may be one of them.
+func (r *Replication) ConfirmObject(ctx context.Context, key string, hosts []string) []Confirmation {
 	o, _ := r.config.Store.Get(key)
 	o = o.withoutContent()
 	return r.collectConfirmations(ctx, hosts, confirmable{
 		request: wire.AppendRecord([]byte{confirmObject}, wire.Record{Set: setObjects, Key: key, Data: encode(o)}),
 		local:   func() byte { return r.config.Store.confirmationOf(o) },
-		poll: func(ctx context.Context, node string) (bool, error) {
-			answer, err := r.call(ctx, node, pathFetch, wire.AppendKeys([]byte{setObjects}, []string{key}), maxMessage)
-			if err != nil || len(answer) == 0 {
-				return false, err
-			}
-			_, theirs, err := decodeOneObject(answer)
-			return err == nil && theirs.Key == key && theirs.Version.Compare(o.Version) >= 0, err
-		},
 	})
 }
 
 // ConfirmDeletion sends the deletion of a host to other hosts, and returns their answers in the same order.
-func (r *Replication) ConfirmDeletion(ctx context.Context, deleted string, hosts []Confirmer) []Confirmation {
+func (r *Replication) ConfirmDeletion(ctx context.Context, deleted string, hosts []string) []Confirmation {
 	n := r.roster.noticesOf(deleted)[sourceDoors]
-	var summary []byte // without the deletion, so that a host that has it sends it
-	for kept := range r.roster.allNotices() {
-		if kept.Node != deleted {
-			summary = append(summary, kept.id[:]...)
-		}
-	}
 	return r.collectConfirmations(ctx, hosts, confirmable{
 		request: appendNotice([]byte{confirmDeletion}, n),
 		local:   func() byte { return r.roster.confirmationOf(n) },
-		poll: func(ctx context.Context, node string) (bool, error) {
-			answer, err := r.call(ctx, node, pathRoster, summary, maxMessage)
-			if err != nil {
-				return false, err
-			}
-			theirs, _, err := decodeNotices(answer)
-			return slices.ContainsFunc(theirs, func(d Notice) bool { return d.Node == deleted && d.State == RosterDeleted && d.Issued >= n.Issued }), err
-		},
 	})
 }
 
-func (r *Replication) collectConfirmations(ctx context.Context, hosts []Confirmer, c confirmable) []Confirmation {
+func (r *Replication) collectConfirmations(ctx context.Context, hosts []string, c confirmable) []Confirmation {
 	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
 	answers := make([]Confirmation, len(hosts))
 	var group errgroup.Group
 	group.SetLimit(confirmAtOnce)
-	for i, h := range hosts {
+	for i, node := range hosts {
 		group.Go(func() error {
-			answer, err := r.requestConfirmation(ctx, h, c)
+			answer, err := r.requestConfirmation(ctx, node, c)
 			if err == nil && answer == answerRefused {
 				err = ErrNotInEffect
 			}
-			answers[i] = Confirmation{Node: h.Node, Err: err, Saved: answer == answerSaved}
+			answers[i] = Confirmation{Node: node, Err: err, Saved: answer == answerSaved}
 			return nil
 		})
 		if (i+1)%confirmAtOnce == 0 {
@@ -127,20 +94,17 @@ func (r *Replication) collectConfirmations(ctx context.Context, hosts []Confirme
 	return answers
 }
 
-func (r *Replication) requestConfirmation(ctx context.Context, h Confirmer, c confirmable) (byte, error) {
-	if h.Node == r.config.Node {
+func (r *Replication) requestConfirmation(ctx context.Context, node string, c confirmable) (byte, error) {
+	if node == r.config.Node {
 		return c.local(), nil
 	}
 	within := confirmFailed
-	if r.config.Membership.members.isAlive(h.Node) {
+	if r.config.Membership.members.isAlive(node) {
 		within = confirmAlive
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	if h.Older {
-		return pollOlder(ctx, h.Node, c)
-	}
-	answer, err := r.call(ctx, h.Node, pathConfirm, c.request, 1)
+	answer, err := r.call(ctx, node, pathConfirm, c.request, 1)
 	switch {
 	case err != nil:
 		return answerRefused, err
@@ -148,21 +112,6 @@ func (r *Replication) requestConfirmation(ctx context.Context, h Confirmer, c co
 		return answerRefused, errUnexpectedResponse
 	}
 	return answer[0], nil
-}
-
-// pollOlder polls a host of an older release until it has a change. Those releases serve only saved changes.
-func pollOlder(ctx context.Context, node string, c confirmable) (byte, error) {
-	for answered := false; ; answered = true {
-		switch has, err := c.poll(ctx, node); {
-		case has:
-			return answerSaved, nil
-		case err != nil && (!answered || ctx.Err() == nil):
-			return answerRefused, err
-		}
-		if !chans.Sleep(ctx, pollEvery) {
-			return answerRefused, nil
-		}
-	}
 }
 
 // answerConfirm merges the change in a request, and returns whether it is in effect.

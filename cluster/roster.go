@@ -30,8 +30,7 @@ type Roster struct {
 	fleet string
 	auth  Authenticator
 	// checkDoor returns an error if a door's notices must be refused; see RefuseSigners.
-	checkDoor        func(Signer) error
-	ephemeralEnabled func() bool // see EnableEphemeral
+	checkDoor func(Signer) error
 
 	writing    sync.Mutex // held during a whole change; taken before mu
 	gossipAddr netip.AddrPort
@@ -149,7 +148,7 @@ func (r *Roster) mergeVerified(w hostNotices, n Notice, refused *Refusals) (host
 	if !added {
 		merged, added = r.mergeResigned(w, n)
 	}
-	if !added || r.isSignerRefused(n) || (r.supportsEphemeral() && w.isExpired(n, time.Now())) {
+	if !added || r.isSignerRefused(n) || w.isExpired(n, time.Now()) {
 		refused.Stale++
 		return w, false
 	}
@@ -225,7 +224,7 @@ func (r *Roster) Say(node string, state RosterState) (Notice, error) {
 	defer r.writing.Unlock()
 	w := r.noticesOf(node)
 	n := Notice{Node: node, State: state, Entry: w.highestEntry()}
-	if self, err := r.auth.Self(); err == nil && self.Node != node && r.supportsEphemeral() {
+	if self, err := r.auth.Self(); err == nil && self.Node != node {
 		n.extension, err = w.deadlineExtension(state, time.Now())
 		if err != nil {
 			return Notice{}, fmt.Errorf("cannot mark %s as %s: %w", node, state, err)

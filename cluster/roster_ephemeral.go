@@ -110,20 +110,16 @@ func (w hostNotices) deadlineExtension(state RosterState, now time.Time) ([]byte
 	return binary.AppendVarint([]byte{extensionDeadline}, int64(deadlineAfter(end))), nil
 }
 
-// EnableEphemeral sets the function that reports whether all hosts support ephemeral hosts. While it returns false, they are treated like
-// permanent hosts. Call EnableEphemeral before the first merge. It deletes the notices that have expired while this host was down.
-func (r *Roster) EnableEphemeral(enabled func() bool) error {
-	r.ephemeralEnabled = enabled
+// ForgetExpired deletes the notices that have expired while this host was down. Call it before the first merge.
+func (r *Roster) ForgetExpired() error {
 	_, err := r.forgetExpired(time.Now())
 	return err
 }
 
-func (r *Roster) supportsEphemeral() bool { return r.ephemeralEnabled != nil && r.ephemeralEnabled() }
-
 // IsEphemeral reports whether a host is ephemeral, by its newest certificate. It returns false for an unknown host.
 func (r *Roster) IsEphemeral(node string) bool {
 	h := r.hostByName(node)
-	return h != nil && h.ephemeral && r.supportsEphemeral()
+	return h != nil && h.ephemeral
 }
 
 // HasAnnouncedLeave reports whether a host has left by its own notice, so that its pods have stopped. An ephemeral host that a door has
@@ -135,7 +131,7 @@ func (r *Roster) HasAnnouncedLeave(node string) bool {
 
 // IsRetired reports whether an ephemeral host's certificate is forgotten or replaced, so that the objects that it signed are obsolete.
 func (r *Roster) IsRetired(node string, credential []byte) bool {
-	if own, _ := r.credentialOf(node); !r.supportsEphemeral() || bytes.Equal(own, credential) {
+	if own, _ := r.credentialOf(node); bytes.Equal(own, credential) {
 		return false
 	}
 	cert := ephemeralCertificate(credential)
@@ -153,7 +149,7 @@ func (r *Roster) forgetExpired(now time.Time) (forgotten []string, err error) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	check := expiryCheck{r.Version(), now.Truncate(forgetEvery).Unix()}
-	if check == r.lastExpiryCheck || !r.supportsEphemeral() {
+	if check == r.lastExpiryCheck {
 		return nil, nil
 	}
 	self, err := r.auth.Self()

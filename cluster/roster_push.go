@@ -82,7 +82,7 @@ func (p *noticePusher) take() (batch []byte) {
 }
 
 func (p *noticePusher) send(ctx context.Context, node string, batch []byte) {
-	if _, err := p.callWith(ctx, node, peerRequest{path: pathNotices, body: batch, limit: maxCause}); err != nil { // earlier releases refuse it
+	if _, err := p.callWith(ctx, node, peerRequest{path: pathNotices, body: batch, limit: maxCause}); err != nil {
 		p.log.Debug("cannot push changes of the member list to a peer, so it gets them by gossip", "node", node, "error", err)
 	}
 }

@@ -54,7 +54,7 @@ type localState struct {
 	replicaDigests [rootsLength]byte // of its replicated sets
 	keys           []string          // fingerprints of its gossip keys; the first one encrypts
 	// If both hosts send their own notice and the summary of their roster, neither has to request notices, which takes a connection.
-	// Earlier releases and the hosts of large fleets omit them.
+	// The hosts of large fleets omit them.
 	notice, summary []byte
 }
 

@@ -29,14 +29,9 @@ const (
 
 // jointSignature is the state of this host's own joint signature. Statuses.writing guards it.
 type jointSignature struct {
-	allowed func() bool
-	hash    [32]byte // of the statuses as last seen
-	since   time.Time
+	hash  [32]byte // of the statuses as last seen
+	since time.Time
 }
-
-// SignTogether sets the function that reports whether this host may sign its statuses together: all hosts must know that format. Call
-// it before StartReplication.
-func (s *Statuses) SignTogether(allowed func() bool) { s.joint.allowed = allowed }
 
 // jointHash returns the hash over a host's statuses as if added were stored. ok is false if a unit occurs twice in added.
 func (s *Statuses) jointHash(node string, added []signedStatus) (hash [32]byte, count int, ok bool) {
@@ -65,9 +60,6 @@ func (s *Statuses) jointHash(node string, added []signedStatus) (hash [32]byte, 
 func (s *Statuses) SignDue(now time.Time) (signed Status, changed bool, err error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	if s.joint.allowed == nil || !s.joint.allowed() {
-		return signed, false, nil
-	}
 	hash, count, _ := s.jointHash(s.node, nil)
 	if hash != s.joint.hash {
 		s.joint.hash, s.joint.since = hash, now

@@ -13,7 +13,6 @@ func sayTogether(t *testing.T, there *Statuses, count int) []Status {
 	for i := range count {
 		tellStatus(t, there, fmt.Sprintf("default/web-%02d", i), "ready")
 	}
-	there.SignTogether(func() bool { return true })
 	now := time.Now()
 	if _, signed, err := there.SignDue(now); signed || err != nil {
 		t.Fatalf("signed at once: %t, %v", signed, err)

@@ -6,7 +6,6 @@ import (
 	"crypto/ed25519"
 	"encoding/binary"
 	"errors"
-	"net/http"
 
 	"github.com/picketd/picket/cluster/internal/wire"
 )
@@ -18,9 +17,7 @@ import (
 // gets only the key, the version and Withheld. With an error it returns what it has fetched so far. This host must be a door.
 func (r *Replication) Stranded(ctx context.Context, node string, skip func(Object) bool) (found []Object, err error) {
 	list, err := r.callWith(ctx, node, peerRequest{path: pathOrphans, limit: maxMessage})
-	if refused, ok := errors.AsType[*refusedError](err); ok && refused.code == http.StatusBadRequest { // an earlier release
-		return nil, nil
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	for in := (wire.Reader{Rest: list}); len(in.Rest) > 0; {

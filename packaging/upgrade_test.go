@@ -7,9 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/scripts/lab/labtest"
 )
+
+// firstNumberedLevel is the level of the first release with a version number.
+const firstNumberedLevel = 8
 
 // apt upgrades the package of a release with the command of the manual, and no container restarts.
 func TestEarlierPackagesUpgrade(t *testing.T) {
@@ -23,7 +25,7 @@ func TestEarlierPackagesUpgrade(t *testing.T) {
 
 			const version = "dpkg-query --show --showformat='${Version}' picket"
 			host.Run(t, "apt-get install --yes /files/earlier.deb")
-			unnumbered := !fleetlevel.Level8.EnabledAt(release.Level)
+			unnumbered := release.Level < firstNumberedLevel
 			if earlier := host.Run(t, version); strings.HasPrefix(earlier, "0.0.0") != unnumbered {
 				t.Fatalf("the earlier package has the version %s", earlier)
 			}

@@ -59,7 +59,7 @@ type PodStatus struct {
 
 // ContainerConfig describes one container, translated from its Kubernetes spec. All references to other objects are already resolved.
 type ContainerConfig struct {
-	// ID is "<pod uid>-<name>-<attempt>" and is never used twice.
+	// ID is never used twice, see podspec.LongContainerID.
 	ID      string
 	Pod     PodConfig
 	Name    string

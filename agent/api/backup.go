@@ -6,10 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"slices"
-	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/response"
@@ -88,13 +85,6 @@ func (s *Server) restoreBackup(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(results, writesSecret) {
-		response.Warn(w, s.writer.unprotectedSecretWarnings(c, &corev1.Secret{}))
-	}
 	response.JSON(w, http.StatusOK, results)
 	return nil
-}
-
-func writesSecret(r backup.Result) bool {
-	return strings.HasPrefix(r.Object, "secret/") && (r.Outcome == backup.Restored || r.Outcome == backup.Replaced)
 }

@@ -154,9 +154,6 @@ func (h *hostClient) proxy(w http.ResponseWriter, c *call, node string, transpor
 			for name := range w.Header() {
 				res.Header.Del(name) // already set by this host
 			}
-			if conn, ok := res.Body.(io.ReadWriteCloser); ok && res.StatusCode == http.StatusSwitchingProtocols {
-				res.Body = forwardedConn{conn, c.Context().Err}
-			}
 			return nil
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, failed error) {
@@ -172,21 +169,6 @@ func (h *hostClient) proxy(w http.ResponseWriter, c *call, node string, transpor
 	defer cancel()
 	proxy.ServeHTTP(flushingWriter{stream.NewHijacker(ctx, w, cancel)}, c.WithContext(ctx))
 	return err
-}
-
-// forwardedConn is an upgraded connection to another host. It drops what arrives after the request was canceled, because a host of an
-// earlier release answers the closing of the connection with a normal closure, which looks like a success.
-type forwardedConn struct {
-	io.ReadWriteCloser
-	canceled func() error
-}
-
-func (f forwardedConn) Read(p []byte) (int, error) {
-	n, err := f.ReadWriteCloser.Read(p)
-	if err := f.canceled(); err != nil {
-		return 0, err
-	}
-	return n, err
 }
 
 // flushingWriter flushes every write. A write fails if the client reads nothing for stream.IdleTimeout.

@@ -135,7 +135,7 @@ func (f *fleetImages) collectReadyImages(c *call, hosts []string) (ready []daemo
 }
 
 // fetchReadyImages queries one host. With the query parameter "received", the result also has entries with download statistics, which do
-// not count as prepared images. Earlier releases lack the path or the parameter.
+// not count as prepared images.
 func (f *fleetImages) fetchReadyImages(c *call, host string, once bool) (list []daemonset.FleetImage, err error) {
 	query := url.Values{}
 	if c.URL.Query().Has("received") {

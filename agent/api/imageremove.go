@@ -52,9 +52,6 @@ func (s *Server) forwardImageRemoval(w http.ResponseWriter, c *call, host string
 		return apierrors.NewBadRequest("the fleet has no host " + host + " (see picket get nodes)")
 	}
 	answer, err := s.hosts.do(c, host, hostRequest{method: http.MethodPost, path: route.ImagesRemove, query: query, timeout: removalTimeout})
-	if apierrors.IsNotFound(err) {
-		return apierrors.NewBadRequest("picketd on " + host + " is too old to remove images: upgrade it")
-	}
 	if err == nil {
 		response.JSON(w, http.StatusOK, json.RawMessage(answer))
 	}

@@ -82,16 +82,10 @@ func (h *hostClient) writeEmptyLeaseList(w http.ResponseWriter, c *call, why err
 	return c.writeList(w, listMeta(h.cache.currentVersion()), slices.Values([]Object(nil)))
 }
 
-// isNonKeeperResponse reports whether a status code shows that the target host is not the keeper, or runs an earlier release that has no
-// Leases and does not accept Events.
+// isNonKeeperResponse reports whether a status code shows that the target host is not the keeper.
 func (c *call) isNonKeeperResponse(code int) bool {
-	if c.resource == nil || !c.isForKeeper() {
-		return false
-	}
-	if c.resource.Kind == "Event" {
-		return code == http.StatusMethodNotAllowed
-	}
-	return c.verb == verbList && (code == http.StatusNotFound || code == http.StatusServiceUnavailable)
+	isListOfLeases := c.resource != nil && c.isForKeeper() && c.resource.Kind != "Event" && c.verb == verbList
+	return isListOfLeases && code == http.StatusServiceUnavailable
 }
 
 // eventKeeper returns the host that stores the Events of clients, or "" if there is none or this host may not query it.

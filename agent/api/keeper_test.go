@@ -14,39 +14,30 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 )
 
-// older is a fleet whose other hosts answer as releases do that know neither Leases nor events of clients.
-type older struct {
+// eventless is a fleet whose other hosts have no events.
+type eventless struct {
 	api.Fleet
 	asked []string
 }
 
 // reaches dials one of its hosts.
 type reaches struct {
-	*older
+	*eventless
 	node string
 }
 
-func (o *older) Transport(node string) (http.RoundTripper, error) { return reaches{o, node}, nil }
+func (o *eventless) Transport(node string) (http.RoundTripper, error) { return reaches{o, node}, nil }
 
 func (r reaches) RoundTrip(req *http.Request) (*http.Response, error) {
 	r.asked = append(r.asked, r.node)
-	code, body := http.StatusOK, `{"kind":"EventList","apiVersion":"v1","metadata":{},"items":[]}`
-	switch {
-	case strings.Contains(req.URL.Path, "/leases"):
-		code, body = http.StatusNotFound, `{"kind":"Status","apiVersion":"v1","status":"Failure","code":404}`
-	case req.Method != http.MethodGet:
-		if _, err := io.Copy(io.Discard, req.Body); err != nil {
-			return nil, err
-		}
-		code, body = http.StatusMethodNotAllowed, `{"kind":"Status","apiVersion":"v1","status":"Failure","code":405}`
-	}
+	const code, body = http.StatusOK, `{"kind":"EventList","apiVersion":"v1","metadata":{},"items":[]}`
 	return &http.Response{StatusCode: code, Status: http.StatusText(code), Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body)), Request: req}, nil
 }
 
-// startBesideOlder serves a host whose fleet has host-02, the keeper, and host-03.
-func startBesideOlder(t *testing.T, door bool) (*apitest.Host, *older) {
+// startBesideKeeper serves a host whose fleet has host-02, the keeper, and host-03.
+func startBesideKeeper(t *testing.T, door bool) (*apitest.Host, *eventless) {
 	t.Helper()
-	o := &older{}
+	o := &eventless{}
 	h := apitest.Start(t, func(options *api.Options) {
 		options.Fleet, options.Door = o, func() bool { return door }
 		options.Keeper = func() (string, error) { return "host-02", nil }
@@ -57,29 +48,9 @@ func startBesideOlder(t *testing.T, door bool) (*apitest.Host, *older) {
 	return h, o
 }
 
-// While the keeper runs an earlier release, lists of all kinds go on and no event is lost.
-func TestKeeperOfAnEarlierRelease(t *testing.T) {
-	h, _ := startBesideOlder(t, true)
-	c := newClient(t, h, "controller", apitest.Operators)
-	const leases = "/apis/coordination.k8s.io/v1/leases"
-	if a := c.do("GET", leases, "", ""); a.code != http.StatusOK || !strings.Contains(a.body, `"items":[]`) || !strings.Contains(a.header.Get("Warning"), "Leases are not shown") {
-		t.Errorf("a list of Leases: %d %v %s", a.code, a.header, a.body)
-	}
-	if a := c.do("GET", "/apis/coordination.k8s.io/v1/namespaces/default/leases/l", "", ""); a.code != http.StatusNotFound {
-		t.Errorf("one Lease: %d %s", a.code, a.body)
-	}
-	const event = `{"metadata":{"name":"e"},"involvedObject":{"kind":"Pod","namespace":"default","name":"web"},"reason":"Told"}`
-	if a := c.do("POST", "/api/v1/namespaces/default/events", "application/json", event); a.code != http.StatusCreated {
-		t.Errorf("a new event: %d %s", a.code, a.body)
-	}
-	if _, ok := h.Cache.Get(apitest.Events, "default", "e"); !ok {
-		t.Error("this host has not kept it")
-	}
-}
-
 // An event that nobody has is not looked for everywhere, unless it may be an agent's.
 func TestFindEvent(t *testing.T) {
-	h, o := startBesideOlder(t, true)
+	h, o := startBesideKeeper(t, true)
 	c := newClient(t, h, "alice", apitest.Viewers)
 	for name, want := range map[string][]string{"e": {"host-02"}, "web.18a3b0c4d5e6f708": {"host-02", "host-03"}} {
 		o.asked = nil
@@ -91,7 +62,7 @@ func TestFindEvent(t *testing.T) {
 
 // `kubectl describe` of a plain host's own pod needs no other host, so it prints no warning.
 func TestDescribeOnAPlainHost(t *testing.T) {
-	h, _ := startBesideOlder(t, false)
+	h, _ := startBesideKeeper(t, false)
 	h.Cache.Set(apitest.Pods, podOn("host-01", "web"))
 	a := newClient(t, h, "alice", apitest.Viewers).do("GET", "/api/v1/namespaces/default/events?fieldSelector=involvedObject.name%3Dweb,involvedObject.kind%3DPod", "", "")
 	if a.code != http.StatusOK || a.header.Get("Warning") != "" {

@@ -135,8 +135,7 @@ func errKeeperUnreachable(keeper string, cause error) error {
 func keeperError(keeper string, res *http.Response, body []byte) error {
 	var status metav1.Status
 	if res.Header.Get(headerAccount) == "" || json.Unmarshal(body, &status) != nil || status.Status != metav1.StatusFailure {
-		return apierrors.NewServiceUnavailable(fmt.Sprintf(
-			"the door %s stores the Leases, but runs an earlier release that does not serve them to pods (status %d): upgrade it", keeper, res.StatusCode))
+		return apierrors.NewServiceUnavailable(fmt.Sprintf("the door %s, which stores the Leases, has responded with status %d", keeper, res.StatusCode))
 	}
 	return &apierrors.StatusError{ErrStatus: status}
 }

@@ -17,7 +17,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
-	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api/internal/placement"
 	"github.com/picketd/picket/agent/api/internal/response"
@@ -33,8 +32,6 @@ import (
 
 // PodHosts describes the other hosts to the door that creates a pod on one of them, and the reverse.
 type PodHosts interface {
-	// IsOutdated reports whether a host runs an earlier release.
-	IsOutdated(node string) bool
 	// StatusOf returns the status that a host reports for a DaemonSet; zero if there is none.
 	StatusOf(node string, ds *appsv1.DaemonSet) daemonset.Status
 	// RecentWrites returns the versions of the recently written objects that a pod uses.
@@ -194,8 +191,7 @@ func (p *podCreator) placementFleet() placement.Fleet {
 	daemonSets := sync.OnceValue(func() []Object { return p.cache.Stored(appsv1.Resource("daemonsets")) })
 	rendered := variantPods{}
 	return placement.Fleet{
-		Node:     p.nodeNamed,
-		Outdated: func(host string) bool { return host != p.node && p.podHosts != nil && p.podHosts.IsOutdated(host) },
+		Node: p.nodeNamed,
 		Pods: func(node *corev1.Node) []*corev1.Pod {
 			pods := barePods()[node.Name]
 			for _, obj := range daemonSets() {
@@ -290,10 +286,6 @@ func (p *podCreator) prepareRemote(c *call, pod *corev1.Pod) error {
 	node := pod.Spec.NodeName
 	if p.nodeNamed(node) == nil {
 		return errInvalid(c, pod.Name, field.ErrorList{field.NotFound(field.NewPath("spec", "nodeName"), node)})
-	}
-	if ptr.Deref(pod.Spec.RuntimeClassName, "") != "" && p.podHosts != nil && p.podHosts.IsOutdated(node) {
-		return apierrors.NewForbidden(c.resource.GroupResource(), pod.Name,
-			fmt.Errorf("%s runs an earlier release, which ignores spec.runtimeClassName: upgrade that host, or use another", node))
 	}
 	_, err := p.transportTo(c, node)
 	if u, ok := errors.AsType[*unreachableError](err); ok {

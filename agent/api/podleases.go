@@ -19,15 +19,13 @@ import (
 type Leases interface {
 	// Confirm returns an error unless a majority of doors has elected this host as the keeper. It may wait for other hosts.
 	Confirm() error
-	// OpenToPods reports whether every door serves the requests of pods.
-	OpenToPods() bool
 	// RunsAccount reports whether a DaemonSet with a service account is placed on a host.
 	RunsAccount(node, namespace, account string) bool
 }
 
 const (
 	// headerAccount marks a request that a host relays for its pod. It has the pod's service account, as NAMESPACE/NAME. The keeper
-	// repeats it in the response, which earlier releases do not.
+	// repeats it in the response.
 	headerAccount = headerPrefix + "Account"
 	// maxLeaseClients bounds the pairs of a host and a service account that the keeper serves. Each needs a connection.
 	maxLeaseClients = 500
@@ -74,8 +72,6 @@ func (p *podLeases) serve(w http.ResponseWriter, c *call) error {
 		return p.serveLocal(w, c)
 	case c.user.forwardedBy == "" && metav1.GetControllerOfNoCopy(pod) == nil:
 		return c.errForbidden(aboveCeiling + "only the pods of a DaemonSet may use Leases")
-	case !s.hosts.leases.OpenToPods():
-		return apierrors.NewServiceUnavailable("pods cannot use Leases while a door may run an earlier release: upgrade all hosts, then run: picket finish-upgrade")
 	}
 	defer p.endWatchWithKeeper(c)()
 	if keeper, err := s.hosts.keeper(); err == nil && keeper != s.node && c.user.forwardedBy == "" {

@@ -224,7 +224,7 @@ func New(o Options) (*Server, error) {
 		fleetKnown: o.FleetKnown, removeImages: o.RemoveImages,
 		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},
 		usage: fleetUsage{hostClient: h, backend: o.Backend}, images: fleetImages{hostClient: h, local: o.Images},
-		writer: objectWriter{hostClient: h, backend: o.Backend, levels: o.Levels, newer: o.Newer, baseline: o.Baseline, proxy: cmp.Or(o.ServiceProxy, &ServiceProxy{})}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
+		writer: objectWriter{hostClient: h, backend: o.Backend, newer: o.Newer, baseline: o.Baseline, proxy: cmp.Or(o.ServiceProxy, &ServiceProxy{})}, containers: containerHandler{backend: o.Backend, log: o.Logger, audit: o.Audit},
 		joins: o.Joins, revocations: o.Revocations, certificates: certificateChecker{refuse: o.Refuse},
 		accounts: accountAuthorizer{hostClient: h}, podToken: o.PodToken, userToken: o.UserToken, observePod: o.ObservePod,
 		pruner: o.Pruner, slots: slots, bodies: limit.NewBodies(), joiner: o.Joiner, returns: o.Return, recovery: o.Recovery, reset: o.Reset,

@@ -1,9 +1,7 @@
 package api
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -24,7 +22,6 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 	"github.com/picketd/picket/internal/spec/droppedfields"
@@ -41,7 +38,6 @@ type objectWriter struct {
 	backend Backend
 	pods    *podCreator
 	proxy   *ServiceProxy
-	levels  Levels                                                                                           // may be nil
 	newer   func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error) // Options.Newer
 
 	baseline func(object, old Object) Object // Options.Baseline
@@ -122,20 +118,6 @@ func clearServerFields(obj Object) {
 	copyStatus(obj, nil)
 }
 
-// checkRestartPolicies rejects a pod whose containers have their own restart policies while its host may run a release that ignores them.
-func (o *objectWriter) checkRestartPolicies(c *call, obj Object) error {
-	pod, ok := obj.(*corev1.Pod)
-	if !ok || o.levels == nil || !manifest.OverridesRestartPolicy(&pod.Spec) {
-		return nil
-	}
-	status, err := o.levels.FleetLevel(c.Context())
-	if err != nil || fleetlevel.Level7.EnabledAt(status.Level) {
-		return err
-	}
-	return apierrors.NewForbidden(c.resource.GroupResource(), pod.Name, errors.New("containers cannot have their own restartPolicy or "+
-		"restartPolicyRules, because the fleet's upgrade is not finished: install this release on all hosts, and run picket finish-upgrade"))
-}
-
 // createObject defaults, validates and stores a new object.
 func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objectChange) error {
 	obj := change.object
@@ -147,7 +129,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	c.maintainRevisionMeta(change, nil)
 	warnings, err := o.defaultAndValidate(c, obj, nil, change.warnings)
 	if err == nil {
-		err = cmp.Or(admitRuntimeClass(o.hostClient, c, obj), o.checkRestartPolicies(c, obj))
+		err = admitRuntimeClass(o.hostClient, c, obj)
 	}
 	if err != nil {
 		response.Warn(w, warnings)
@@ -171,7 +153,7 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 		written = fillDryRun(written)
 	}
 	warnings = slices.Concat(warnings, o.proxy.warnings(o.node, obj, written), o.beginRelease(c, written))
-	response.Warn(w, slices.Concat(change.droppedWarnings(c, nil, written), warnings, o.unprotectedSecretWarnings(c, written)))
+	response.Warn(w, slices.Concat(change.droppedWarnings(c, nil, written), warnings))
 	response.DropRepeatedWarnings(w) // a pod's host repeats most of this host's warnings
 	return c.writeObject(w, http.StatusCreated, written)
 }
@@ -275,7 +257,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 			return err
 		}
 		warnings = slices.Concat(warnings, o.proxy.warnings(o.node, after, written), returns(), o.notRestoredWarnings(change))
-		response.Warn(w, slices.Concat(change.droppedWarnings(c, before, written), warnings, o.unprotectedSecretWarnings(c, written)))
+		response.Warn(w, slices.Concat(change.droppedWarnings(c, before, written), warnings))
 		return c.writeObject(w, http.StatusOK, written)
 	}
 }
@@ -372,17 +354,6 @@ func (o *objectWriter) validate(obj, before Object) field.ErrorList {
 		return manifest.Validate(obj, o.baseline(obj, before))
 	}
 	return manifest.Validate(obj, before)
-}
-
-// unprotectedSecretWarnings returns a warning if the object is a Secret and the fleet does not protect Secrets yet.
-func (o *objectWriter) unprotectedSecretWarnings(c *call, obj Object) []string {
-	if _, secret := obj.(*corev1.Secret); !secret || o.levels == nil {
-		return nil
-	}
-	if level, err := o.levels.FleetLevel(c.Context()); err == nil && level.Unprotected() != "" {
-		return []string{level.Unprotected()}
-	}
-	return nil
 }
 
 // missingAccountWarnings warns about a workload whose ServiceAccount does not exist. A dry run has not stored the objects before it.

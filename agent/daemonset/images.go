@@ -27,9 +27,6 @@ const (
 	ImagesLocal       = reasons.LocalImages         // the pods may run their hosts' local copies
 )
 
-// ImageNotFound follows an image reference in the message of ConditionImages if the registry does not have that image.
-const ImageNotFound = " was not found in the registry"
-
 // FleetImage is an image that pods of DaemonSets need, with the hosts that run it, as `picket image list` shows it.
 type FleetImage struct {
 	Reference string `json:"reference"` // as written in the templates

@@ -140,7 +140,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 		},
 		{
 			name: "old and ready, but not for the minReadySeconds of the new revision: only with leave", ds: makeDS(minReady(10), pausing),
-			pods: []Pod{makePod(1, revA, justReady)}, want: []string{}, reason: "the update is paused",
+			pods: []Pod{makePod(1, revA, justReady)}, want: []string{}, wake: 6 * time.Second, reason: "the update is paused",
 		},
 		{
 			name: "new, ready, but not for minReadySeconds", ds: makeDS(minReady(10)), pods: []Pod{makePod(1, revB, justReady)}, want: []string{},
@@ -148,6 +148,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 		},
 		{
 			name: "ready for exactly minReadySeconds is available", ds: makeDS(minReady(4)), pods: []Pod{makePod(1, revB, justReady)}, want: []string{},
+			wake: probationTime - 4*time.Second,
 		},
 		{
 			name: "OnDelete", ds: makeDS(deleting), pods: []Pod{makePod(1, revA, ready)}, want: []string{},

@@ -2,6 +2,7 @@ package daemonset
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -160,7 +161,7 @@ func TestRuleAcknowledges(t *testing.T) {
 		t.Errorf("but a version is: %+v", r)
 	}
 	a = newAsks(func(a *asks) { a.turn.View.Roster["b"] = Entry{Number: 2}; a.turn.Digest = a.turn.View.Digest() })
-	if r := a.rule(); !reflect.DeepEqual(r.Said, AckedViews{Entry: 2, Version: a.turn.View.Version(), Views: []Digest{a.turn.Digest}}) || r.Stranger != "a" || r.Start {
+	if r := a.rule(); r.Said.Entry != 2 || !slices.Equal(r.Said.Views, []Digest{a.turn.Digest}) || r.Start {
 		t.Errorf("what was said with an earlier entry counts: %+v", r)
 	}
 	away := newAsks(func(a *asks) { a.own.Aside = true }).rule()

@@ -466,8 +466,10 @@ func (s *simulation) mutateAcks(t Turn, said AckedViews) AckedViews {
 	switch s.without {
 	case noConfirm:
 		said = t.dropStaleAcks(said)
-	case noRemember, noTag:
+	case noRemember:
 		said.KnownBy = nil
+	case noTag:
+		said.KnownBy, said.Rosters = nil, nil
 	case noWitness:
 		said.KnownBy = slices.DeleteFunc(slices.Clone(t.View.Names), func(node string) bool { return !t.Peers[node].Failed })
 	}

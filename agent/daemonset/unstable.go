@@ -2,7 +2,6 @@ package daemonset
 
 import (
 	"fmt"
-	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -70,11 +69,4 @@ func UnstablePodsMessage(pods []types.NamespacedName) string {
 		text += fmt.Sprintf(" (%d unstable pods on this host)", len(pods))
 	}
 	return text
-}
-
-// UnstablePodIn returns the pod that a result of UnstablePodsMessage is about.
-func UnstablePodIn(message string) (pod types.NamespacedName, ok bool) {
-	name, _, _ := strings.Cut(strings.TrimPrefix(message, "pod "), " ")
-	pod.Namespace, pod.Name, ok = strings.Cut(name, "/")
-	return pod, ok
 }

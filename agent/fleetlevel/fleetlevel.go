@@ -13,49 +13,29 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/picketd/picket/internal/text/shortlist"
 )
 
-// Known is the highest level that this release supports. The first release has level 0.
-const Known = 12
+const (
+	// Known is the highest level that this release supports.
+	Known = 12
+	// Previous is the level of the last release. No earlier release runs beside this one, see Hold.
+	Previous = 12
+	// Lowest is the lowest level at which a fleet runs. A fleet of the last release stays there until its own upgrade is finished. A host
+	// that has stored a lower level, or none, behaves as at this level.
+	Lowest = 11
+	// Guarded is the level from which restricted labels come only from the API. Below it, a stored fleet still takes them from the
+	// configuration of its hosts.
+	Guarded = 2
+)
 
 // Features identifies the formats and features that one release has introduced. Its value is the level of that release.
 type Features uint
 
-const (
-	// Level6 has all that f29c854 added to the first release, such as protected Secrets, revocations, waves and pinned tags.
-	Level6 Features = 6
-	// Level7 has the additions of 4239f6f, such as join tokens, Jobs, overrides and pruning.
-	Level7 Features = 7
-	// Level8 has the additions of 1.0.0, such as snapshots of ConfigMaps, late failures, wave checks and windows.
-	Level8 Features = 8
-	// Level9 has the additions of 1.1.0, such as protection and the causes of failures.
-	Level9 Features = 9
-	// Level10 has the additions of 1.2.0, such as the return from a rollback that has not helped.
-	Level10 Features = 10
-	// Level11 has the additions of 1.3.0, such as the note about a pod range in a host's report.
-	Level11 Features = 11
-	// Level12 has the additions of 1.4.0, such as the canary for a Secret that is created again.
-	Level12 Features = 12
-)
+// Level12 has the additions of 1.4.0, such as the canary for a Secret that is created again.
+const Level12 Features = 12
 
 // EnabledAt reports whether a fleet at the given level may use the features.
-func (f Features) EnabledAt(fleetLevel uint) bool {
-	if f == Level6 {
-		return fleetLevel >= Guarded // a fleet that was raised between the two releases keeps its Secrets protected
-	}
-	return fleetLevel >= uint(f)
-}
-
-// The levels at which the parts of Level6 were developed. No release has a level from 1 to 5.
-const (
-	Guarded = 2 // withheld Secrets and ConfigMaps; replaced, revoked and expired certificates are refused
-	Joint   = 3 // one signature for all statuses of a host
-	Waves   = 4 // updates in waves
-	Images  = 5 // images from other hosts; tags pinned to digests
-	Tags    = 6 // pinned tags without a raise
-)
+func (f Features) EnabledAt(fleetLevel uint) bool { return fleetLevel >= uint(f) }
 
 // Wait is how long all hosts must have supported a level before the fleet is raised automatically.
 const Wait = 24 * time.Hour
@@ -82,38 +62,13 @@ type Status struct {
 	Unreported []string `json:"unreported,omitempty"`
 	// Releases are the releases of picketd in the fleet, the most frequent first.
 	Releases []Release `json:"releases"`
+	// Hold is set while this host applies no changes, because the upgrade from an earlier release than the last is incomplete.
+	Hold *Hold `json:"hold,omitempty"`
 }
 
 // Outdated returns the hosts that have reported a level below Newest.
 func (s Status) Outdated() []string {
 	return slices.DeleteFunc(slices.Clone(s.HeldBackBy), func(name string) bool { return slices.Contains(s.Unreported, name) })
-}
-
-// Unprotected returns a warning if the fleet's Secrets are not protected yet, and "" otherwise.
-func (s Status) Unprotected() string {
-	const risk = "every host stores all Secrets unencrypted on its disk, and certificates cannot be revoked"
-	switch {
-	case Level6.EnabledAt(s.Level):
-		return ""
-	case Level6.EnabledAt(s.Next):
-		return risk + ". To fix this now (you cannot downgrade afterwards), run: picket finish-upgrade"
-	case len(s.Unreported) > 0 && len(s.Outdated()) == 0:
-		return risk + ". To fix this, wait until all hosts have reported their release, then run: picket finish-upgrade"
-	}
-	return risk + ". To fix this, upgrade picketd on all hosts, then run: picket finish-upgrade"
-}
-
-// Unfinished explains why the fleet cannot use the newest features, and what to do. It names the hosts that need an upgrade.
-func (s Status) Unfinished() string {
-	const cause, maxNamed = "the fleet's upgrade is not finished: ", 5
-	older := shortlist.Sentence.Join(s.HeldBackBy, maxNamed)
-	switch n := len(s.HeldBackBy); {
-	case n == 0 && s.Next > s.Level:
-		return cause + "run picket finish-upgrade"
-	case n == 0: // the status is from a host of an earlier release
-		older = "all hosts"
-	}
-	return cause + "install this release on " + older + ", and run picket finish-upgrade"
 }
 
 // Release is one release of picketd, with the hosts that run it.

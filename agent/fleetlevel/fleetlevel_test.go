@@ -28,15 +28,3 @@ func TestSum(t *testing.T) {
 		t.Errorf("%+v", s.Releases)
 	}
 }
-
-// Secrets were protected from level 2 on. No upgrade may end that protection.
-func TestFeaturesByLevel(t *testing.T) {
-	for level := range uint(Known + 1) {
-		if got, want := Level6.EnabledAt(level), level >= 2; got != want {
-			t.Errorf("Level6 at level %d: %t, want %t", level, got, want)
-		}
-		if got, want := Level7.EnabledAt(level), level >= 7; got != want {
-			t.Errorf("Level7 at level %d: %t, want %t", level, got, want)
-		}
-	}
-}

@@ -42,18 +42,8 @@ func OnlyFromRegistry(annotations map[string]string) bool {
 	return strings.EqualFold(annotations[AnnotationImageSource], "Registry")
 }
 
-// templateAnnotations have an effect only on the pod template of a DaemonSet. Releases below fleet level 7 ignore them.
+// templateAnnotations have an effect only on the pod template of a DaemonSet.
 var templateAnnotations = []string{overrides.Annotation, overrides.AnnotationFromNode, daemonset.AnnotationRestartOnPlacement}
-
-// AnnotationNeedingUpgrade returns an annotation of the DaemonSet's template that releases below fleet level 7 ignore, or "".
-func AnnotationNeedingUpgrade(ds *appsv1.DaemonSet) string {
-	for _, key := range templateAnnotations {
-		if _, given := ds.Spec.Template.Annotations[key]; given {
-			return key
-		}
-	}
-	return ""
-}
 
 // rolloutAnnotations maps the annotations that control rollouts to their allowed values; nil means a number of seconds.
 var rolloutAnnotations = map[string][]string{

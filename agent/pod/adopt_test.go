@@ -37,17 +37,18 @@ func TestRestartedAgentAdoptsWithoutTouching(t *testing.T) {
 	})
 }
 
-// What runs keeps the id that it was made with, and the next attempt has a long one.
+// A container that the first release has started keeps its short id, and the next attempt has a long one.
 func TestContainersKeepTheirIDs(t *testing.T) {
 	inBubble(t, testPod("web"), func(b *bench) {
+		short := podspec.ShortContainerID(b.pod, "web", 0)
+		b.fake.Add(runtime.ContainerStatus{ID: short, Name: "web", PodUID: testUID, State: runtime.ContainerRunning, StartedAt: time.Now()})
 		b.start(nil)
 		synctest.Wait()
-		b.cfg.LongIDs.Store(true)
 		b.restart(nil)
 		synctest.Wait()
 		expectCalls(t, b.fake, "setup")
-		expect(t, "id", b.container("web").ContainerID, statusID(id("web", 0)))
-		b.fake.Exit(id("web", 0), 3)
+		expect(t, "id", b.container("web").ContainerID, statusID(short))
+		b.fake.Exit(short, 3)
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		long := podspec.LongContainerID(b.pod, "web", 1)

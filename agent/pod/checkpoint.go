@@ -83,8 +83,7 @@ type checkpoint struct {
 	OwnPolicies bool `json:"ownPolicies,omitempty"`
 }
 
-// hiddenAttempt is saved in place of the number of an attempt with a long id. The first release would remove a container with a known
-// attempt number and no short id, but it adopts an attempt that is newer than its checkpoint under any id.
+// hiddenAttempt is what releases up to 1.4.0 have saved in place of the number of an attempt with a long id.
 const hiddenAttempt = -1
 
 type containerCheckpoint struct {
@@ -119,7 +118,7 @@ type imageCheckpoint struct {
 
 // toCheckpoint returns the machine's state for status.json.
 func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
-	s := checkpoint{Format: checkpointFormat, UID: string(m.pod.UID), Status: withoutUnstable(status), Containers: map[string]containerCheckpoint{}, Initialized: m.initialized}
+	s := checkpoint{Format: checkpointFormat, UID: string(m.pod.UID), Status: status, Containers: map[string]containerCheckpoint{}, Initialized: m.initialized}
 	s.Finished, s.OwnPolicies = m.finished, manifest.OverridesRestartPolicy(&m.pod.Spec)
 	for _, c := range m.containers {
 		k := containerCheckpoint{
@@ -130,9 +129,6 @@ func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
 		}
 		if c.id != podspec.ShortContainerID(m.pod, c.spec.Name, c.attempt) {
 			k.ID = c.id
-			if c.state != waiting {
-				k.Attempt, k.LongAttempt = hiddenAttempt, c.attempt
-			}
 		}
 		s.Containers[c.spec.Name] = k
 	}

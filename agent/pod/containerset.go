@@ -11,7 +11,6 @@ import (
 // containerSet holds the containers of a pod: their current attempts, and the old attempts that are still to be removed.
 type containerSet struct {
 	pod        *corev1.Pod
-	longIDs    bool         // whether new attempts get ids of 64 digits
 	containers []*container // init containers first
 	removals   []*removal
 	messages   map[string]*pendingMessage // by the attempt's id
@@ -75,7 +74,7 @@ func (s *containerSet) removalOf(id string) *removal {
 func (s *containerSet) newAttempt(c *container, immediate bool) {
 	s.queueRemoval(c, immediate)
 	c.attempt++
-	c.id = s.newID(c.spec.Name, c.attempt)
+	c.id = podspec.LongContainerID(s.pod, c.spec.Name, c.attempt)
 	c.state = waiting
 	c.oom, c.earlyExit, c.kill, c.complete = false, nil, nil, false
 	c.unblocked = c.unblocked && c.role == roleSidecar
@@ -94,13 +93,6 @@ func (s *containerSet) queueRemoval(c *container, immediate bool) {
 	if s.removalOf(c.id) == nil {
 		s.removals = append(s.removals, &removal{id: c.id, container: c.spec.Name, attempt: c.attempt, immediate: immediate})
 	}
-}
-
-func (s *containerSet) newID(name string, attempt int) string {
-	if s.longIDs {
-		return podspec.LongContainerID(s.pod, name, attempt)
-	}
-	return podspec.ShortContainerID(s.pod, name, attempt)
 }
 
 // initComplete reports whether all init containers have completed or, as sidecars, started.

@@ -130,7 +130,7 @@ func TestMemoryLimitTooLowToStart(t *testing.T) {
 		{tiny, fmt.Errorf("%w: %s", runtime.ErrStart, kernel), "resources.limits.memory is 512m (1 B), which is too little to start a container " +
 			"(use Mi for mebibytes): process could not be started: " + kernel},
 	} {
-		m := newMachine(c.pod, false, time.Unix(0, 0))
+		m := newMachine(c.pod, time.Unix(0, 0))
 		m.containers[0].state = creating
 		m.containerCreated(m.containers[0].id, c.err, time.Unix(1, 0))
 		expect(t, "message", m.containers[0].terminated.Message, c.want)
@@ -138,7 +138,7 @@ func TestMemoryLimitTooLowToStart(t *testing.T) {
 }
 
 func TestExitBeforeTheStartHasAnswered(t *testing.T) {
-	m := newMachine(testPod("web"), false, time.Unix(0, 0))
+	m := newMachine(testPod("web"), time.Unix(0, 0))
 	c := m.containers[0]
 	c.state = starting
 	m.containerExited(c.id, exit{code: 4, at: time.Unix(1, 0)})

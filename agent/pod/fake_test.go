@@ -2,7 +2,6 @@ package pod
 
 import (
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
@@ -12,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -211,7 +211,7 @@ func stateOf(c corev1.ContainerStatus) string {
 	return ""
 }
 
-func id(name string, attempt int) string { return fmt.Sprintf("%s-%s-%d", testUID, name, attempt) }
+func id(name string, attempt int) string { return podspec.LongContainerID(testPod(), name, attempt) }
 
 func jsonOf(t *testing.T, v any) string {
 	t.Helper()

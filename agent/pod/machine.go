@@ -190,9 +190,9 @@ type exit struct {
 // kubeEvent is a Kubernetes Event about the pod.
 type kubeEvent struct{ kind, reason, message string }
 
-func newMachine(pod *corev1.Pod, longIDs bool, now time.Time) *machine {
+func newMachine(pod *corev1.Pod, now time.Time) *machine {
 	m := &machine{images: imageSet{}, startTime: now, generation: pod.Generation}
-	m.containerSet = containerSet{pod: pod, longIDs: longIDs, messages: map[string]*pendingMessage{}}
+	m.containerSet = containerSet{pod: pod, messages: map[string]*pendingMessage{}}
 	m.ports.state, m.remount.state = stepDone, stepDone
 	m.kubeletBackoff = manifest.HasKubernetesBackOff(pod.Annotations)
 	for i := range pod.Spec.InitContainers {
@@ -221,7 +221,7 @@ func initRole(c *corev1.Container) role {
 
 func (m *machine) addContainer(spec *corev1.Container, r role) *container {
 	c := &container{spec: spec, role: r, state: waiting, image: imageKey{spec.Image, spec.ImagePullPolicy}}
-	c.id, c.createsLate = m.newID(spec.Name, 0), isCreatedLate(m.pod, spec)
+	c.id, c.createsLate = podspec.LongContainerID(m.pod, spec.Name, 0), isCreatedLate(m.pod, spec)
 	c.followsInit = followsInit(m.pod, spec.Name)
 	m.containers = append(m.containers, c)
 	if m.images[c.image] == nil {

@@ -26,9 +26,8 @@ type model struct {
 	begun      []action
 	faults     bool
 	everExited map[string]bool
-	missed     bool // an exit was not heard
-	warm       bool // the pod may not run yet
-	longIDs    bool
+	missed     bool            // an exit was not heard
+	warm       bool            // the pod may not run yet
 	published  bool            // its host ports are
 	done       map[string]bool // init containers that have done their work since the host was booted
 	failed     map[string]int  // how often actions have failed since the time went on, containerd came back or the agent began
@@ -171,8 +170,7 @@ func (w *model) step() {
 }
 
 func (w *model) newMachine() *machine {
-	w.longIDs = w.longIDs || rapid.Bool().Draw(w.t, "long ids") // no fleet goes back
-	m := newMachine(w.pod, w.longIDs, w.now)
+	m := newMachine(w.pod, w.now)
 	if w.warm {
 		m.stage = StagePrepared
 	}

@@ -3,7 +3,6 @@ package pod
 import (
 	"context"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -93,9 +92,7 @@ type Config struct {
 	ExpiringLogs *ExpiringLogs
 	// FlushLog waits until the log of a container that has exited is complete. nil: the log is read as it is.
 	FlushLog func(ctx context.Context, id string) error
-	// LongIDs gives the containers of new pods ids of 64 hexadecimal digits. The first release cannot adopt them.
-	LongIDs atomic.Bool
-	Log     *slog.Logger
+	Log      *slog.Logger
 	// Prefetch is a semaphore that limits concurrent pulls in StageImages. If it is nil, there is no limit.
 	Prefetch chan struct{}
 	// OnlyFromRegistry reports whether a pod's images must not be fetched from other hosts. If it is nil, all images may be.

@@ -130,7 +130,7 @@ func TestRestartAllContainers(t *testing.T) {
 func TestRestartAllAfterImmediateExit(t *testing.T) {
 	pod := testPod("web", "log")
 	setRestart(&pod.Spec.Containers[0], "Never", restartRule(restartAll, codeIn, 42)...)
-	m := newMachine(pod, false, time.Unix(1e9, 0))
+	m := newMachine(pod, time.Unix(1e9, 0))
 	w := &model{m: m, now: m.startTime}
 	var started []string
 	for actions := m.nextActions(w.now); len(actions) > 0 && len(started) < 5; actions = m.nextActions(w.now) {

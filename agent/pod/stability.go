@@ -122,9 +122,3 @@ func (b statusBuilder) unstableCondition() []corev1.PodCondition {
 	}
 	return nil
 }
-
-// withoutUnstable returns the status without PodUnstable, for the checkpoint: an older release would never remove the condition.
-func withoutUnstable(status corev1.PodStatus) corev1.PodStatus {
-	status.Conditions = slices.DeleteFunc(slices.Clone(status.Conditions), func(c corev1.PodCondition) bool { return c.Type == manifest.PodUnstable })
-	return status
-}

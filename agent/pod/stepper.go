@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -323,7 +324,7 @@ func (n *stepper) beginCreate(c *container) bool {
 	a.ref, a.target = i.Image, target
 	if trial {
 		a.kind, a.name, a.attempt = actionTry, trialName(a.name), 0
-		a.id = n.newID(a.name, 0)
+		a.id = podspec.LongContainerID(n.pod, a.name, 0)
 	}
 	c.state, c.createdAhead = creating, n.stage != StageRun
 	n.addAction(a)

@@ -61,7 +61,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	w.exec = &executor{cfg: cfg, pod: w.pod, dir: filepath.Join(cfg.Dir, string(pod.UID)), log: w.log, images: images, oldPodWrites: begin.OldPodWrites}
 	w.exec.latest.Store(w.pod)
 	images.latest = w.exec.latest.Load
-	m := newMachine(w.pod, cfg.LongIDs.Load(), now)
+	m := newMachine(w.pod, now)
 	m.stage, m.held = begin.Stage, begin.Held
 	known, err := readCheckpoint(w.exec.dir, string(pod.UID))
 	if err != nil {

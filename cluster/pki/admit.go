@@ -183,7 +183,7 @@ func VerifyDoor(chain []*x509.Certificate, pins []Pin) error {
 	}
 	switch groups := cert.Subject.Organization; {
 	case !slices.Contains(groups, GroupHosts) || len(chain) == 1:
-		return fmt.Errorf("the server %.80q is not picketd, or runs an older release", cert.Subject.CommonName)
+		return fmt.Errorf("the server %.80q is not picketd", cert.Subject.CommonName)
 	case len(pinned) > 0 && !slices.Contains(groups, GroupDoors):
 		return fmt.Errorf("%.80q is a plain host, not a door", cert.Subject.CommonName)
 	case !signed:

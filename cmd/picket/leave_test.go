@@ -34,7 +34,7 @@ func leaveAndLinger(t *testing.T, socket string, code int) {
 			}
 			w.WriteHeader(code)
 		}
-		fmt.Fprintf(w, `{"apiVersion":"v1","kind":"Status","status":%q,"message":%q}`, status, message)
+		fmt.Fprintf(w, `{"apiVersion":"v1","kind":"Status","status":%q,"message":%q,"details":{"causes":[{"reason":%q}]}}`, status, message, route.CauseLeft)
 	})}
 	go server.Serve(listener)
 	fmt.Println("ready")

@@ -68,11 +68,8 @@ func TestPKIRenewer(t *testing.T) {
 		}
 		return res.StatusCode, body
 	}
-	if code, body := ask(id.Certificate); code != http.StatusForbidden || !strings.Contains(string(body), "level 2") {
-		t.Errorf("before the fleet is raised: %d %s", code, body)
-	}
 	mustPicket(t, "--kubeconfig="+at("ana"), "finish-upgrade")
-	mustPicket(t, "--kubeconfig="+at("ana"), "raise") // its name in earlier releases
+	mustPicket(t, "--kubeconfig="+at("ana"), "raise") // an alias
 	code, body := ask(id.Certificate)
 	if code != http.StatusOK {
 		t.Fatalf("%d %s", code, body)

@@ -11,6 +11,6 @@ func withEmptiedDirectory(o *api.Options) {
 	web, shop := prune.Ref{Kind: "DaemonSet", Namespace: "default", Name: "web"}, prune.Ref{Kind: "Namespace", Name: "shop"}
 	inventory := &prune.Inventory{Directory: "/m", Dropped: []prune.Dropped{{Ref: web, File: "/m/web.yaml"}, {Ref: shop, File: "/m/web.yaml"}}}
 	o.Pruner = &apitest.Pruner{Input: prune.Input{
-		Enabled: true, Doors: []prune.Door{{Name: "host-02", Inventory: inventory}}, Stored: map[prune.Ref]prune.Stored{web: {}, shop: {}},
+		Doors: []prune.Door{{Name: "host-02", Inventory: inventory}}, Stored: map[prune.Ref]prune.Stored{web: {}, shop: {}},
 	}}
 }

@@ -27,7 +27,7 @@ import (
 	"github.com/picketd/picket/internal/sys/agentlog"
 )
 
-// diagnosedFleet has the door host-01 and three plain hosts: host-02 works, host-03 is of an older release, and host-04 is down.
+// diagnosedFleet has the door host-01 and three plain hosts: host-02 and host-03 work, and host-04 is down.
 type diagnosedFleet struct {
 	*apitest.Fleet
 	t    *testing.T
@@ -39,13 +39,11 @@ func startDiagnosedFleet(t *testing.T) diagnosedFleet {
 	f := diagnosedFleet{t: t, logs: map[string]*agentlog.Log{}}
 	hosts := []pki.Host{{Node: "host-01", Door: true}, {Node: "host-02"}, {Node: "host-03"}, {Node: "host-04"}}
 	f.Fleet = apitest.StartFleet(t, hosts, func(o *api.Options) {
-		if o.NodeName != "host-03" {
-			log := agentlog.Open(t.TempDir())
-			t.Cleanup(log.Close)
-			fmt.Fprintf(log, "first of %s\n", o.NodeName)
-			f.logs[o.NodeName] = log
-			o.Diagnostics = &api.Diagnostics{Log: log, Config: func() any { return map[string]string{"join": "https://u:planted-config@seeds"} }}
-		}
+		log := agentlog.Open(t.TempDir())
+		t.Cleanup(log.Close)
+		fmt.Fprintf(log, "first of %s\n", o.NodeName)
+		f.logs[o.NodeName] = log
+		o.Diagnostics = &api.Diagnostics{Log: log, Config: func() any { return map[string]string{"join": "https://u:planted-config@seeds"} }}
 	})
 	f.door = f.Host("host-01")
 	for _, h := range hosts {
@@ -86,7 +84,6 @@ func TestNodeLogs(t *testing.T) {
 		{"logs no/host-02 --tail=1 --timestamps", "Z second\n", 0},
 		{"logs node/host-02 -p", "no lines of a previous run", 1},
 		{"logs node/host-02 -c web", "--container applies only to the logs of containers", 1},
-		{"logs node/host-03", "picketd is too old on host-03", 1},
 		{"logs node/host-04", "log in to host-04 and run journalctl", 1},
 		{"logs node/host-05", `nodes "host-05" not found`, 1},
 		{"logs node/host-01 --socket=" + f.Host("host-02").Socket, "You can also run it on host-01", 1},
@@ -205,7 +202,7 @@ func TestSupportBundle(t *testing.T) {
 			t.Errorf("%s lacks %q: %.2000q", name, want, files[name])
 		}
 	}
-	for _, want := range []string{"hosts/host-03/: picketd is too old", "hosts/host-04/: host-04 is unreachable", "host-09: the fleet has no such host", "events from host-04"} {
+	for _, want := range []string{"hosts/host-04/: host-04 is unreachable", "host-09: the fleet has no such host", "events from host-04"} {
 		if !strings.Contains(files["README.txt"], want) || !strings.Contains(output, want) || code != cli.ExitIncomplete {
 			t.Errorf("%q is not reported; exit code %d, %s", want, code, output)
 		}

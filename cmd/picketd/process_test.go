@@ -119,45 +119,6 @@ func TestAgentProcess(t *testing.T) {
 	}
 }
 
-// TestReloadSignalsOnlyPicketd: a picketd of the first release knows only the signal, which ends any other program.
-func TestReloadSignalsOnlyPicketd(t *testing.T) {
-	// Under nohup, a child would ignore SIGHUP too, unless this process handles the signal.
-	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP)
-	defer signal.Stop(hangups)
-	for _, name := range []string{"picketd", "database"} {
-		program := filepath.Join(t.TempDir(), name)
-		if err := os.Symlink("/bin/cat", program); err != nil {
-			t.Fatal(err)
-		}
-		c := exec.Command(program)
-		in, err := c.StdinPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		out, err := c.StdoutPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
-		_, wrote := in.Write([]byte("!"))
-		_, read := out.Read(make([]byte, 1)) // the process has its name
-		if err := errors.Join(wrote, read); err != nil {
-			t.Fatal(err)
-		}
-
-		err = requestReload(c.Process.Pid)
-		_ = in.Close()
-		_ = c.Wait()
-		signalled := c.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGHUP
-		if want := name == "picketd"; signalled != want || (err == nil) != want {
-			t.Errorf("%s: signalled: %t, error: %v", name, signalled, err)
-		}
-	}
-}
-
 func TestProcessSecondSignal(t *testing.T) {
 	r := startProcess(t, "stubborn", "--config", write(t, "node: {name: host-01}"))
 	r.hear(t, "READY=1")

@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -51,7 +50,7 @@ rejects the new configuration, it keeps the previous configuration, and this com
 func requestReload(pid int) error {
 	conn, err := net.DialUnix("unix", nil, reloadSocket(pid))
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return signalReload(pid)
+		return fmt.Errorf("process %d is not a running picketd. Run: systemctl reload picketd", pid)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot connect to picketd: %w", err)
@@ -66,16 +65,6 @@ func requestReload(pid int) error {
 		return fmt.Errorf("rejected the new configuration; keeping the previous configuration: %s", answer)
 	}
 	return nil
-}
-
-// signalReload sends SIGHUP to an agent of an older release, which has no reload socket. It checks the process name first, because SIGHUP
-// terminates most other programs.
-func signalReload(pid int) error {
-	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-	if err != nil || strings.TrimSpace(string(name)) != "picketd" {
-		return fmt.Errorf("process %d is not picketd. Run: systemctl reload picketd", pid)
-	}
-	return syscall.Kill(pid, syscall.SIGHUP)
 }
 
 // serveReloads serves picketd reload until ctx ends.

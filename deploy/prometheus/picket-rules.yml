@@ -221,7 +221,6 @@ groups:
           increase(picket_replication_refused_objects_total[1h]) > 0
             or (count_over_time((increase(picket_replication_refused_elements_total[5m]) > 0)[30m:5m]) >= 6
               unless changes(picket_cluster_roster_members[35m]) > 0)
-            or (increase(picket_replication_refused_elements_total[1h]) > 0 unless increase(picket_replication_refused_objects_total[1h]))
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} rejected objects or statuses from another host"

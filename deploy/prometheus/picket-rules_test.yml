@@ -350,7 +350,6 @@ tests:
     input_series:
       - {series: 'picket_replication_refused_elements_total{job="picket", instance="host-01"}', values: '4x30'}
       - {series: 'picket_replication_refused_objects_total{job="picket", instance="host-02"}', values: '0x9 1x20'}
-      - {series: 'picket_replication_refused_elements_total{job="picket", instance="host-03"}', values: '0x9 1x20'} # of an earlier release
       - {series: 'picket_replication_refused_elements_total{job="picket", instance="host-04"}', values: '0x9 3x30'}
       - {series: 'picket_replication_refused_objects_total{job="picket", instance="host-04"}', values: '0x60'}
       - {series: 'picket_replication_refused_elements_total{job="picket", instance="host-05"}', values: '0+1x60'}
@@ -365,12 +364,10 @@ tests:
         eval_time: 10m
         exp_samples:
           - {labels: '{instance="host-02"}', value: 1}
-          - {labels: '{instance="host-03"}', value: 1}
       - expr: count by (instance) (ALERTS{alertname="PicketObjectsRefused", alertstate="firing"})
         eval_time: 40m
         exp_samples:
           - {labels: '{instance="host-02"}', value: 1}
-          - {labels: '{instance="host-03"}', value: 1}
           - {labels: '{instance="host-05"}', value: 1}
 
   - name: PicketGossipKeysDiffer

@@ -74,8 +74,8 @@ func notesOf(status *report.Status) []note {
 	return notes
 }
 
-// pollNotes fetches the prunable objects and the images at risk. As in `picket status`, a failed request yields no note: plain hosts and
-// earlier releases reject the requests.
+// pollNotes fetches the prunable objects and the images at risk. As in `picket status`, a failed request yields no note: plain hosts
+// reject the requests.
 func (w *watcher) pollNotes(ctx context.Context) {
 	for ; ctx.Err() == nil; chans.Sleep(ctx, notesInterval) {
 		prunable := &prune.Result{}

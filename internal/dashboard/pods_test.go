@@ -4,7 +4,6 @@ package dashboard_test
 
 import (
 	"context"
-	"sync/atomic"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,7 +12,6 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -55,18 +53,6 @@ func TestUnstablePodsAreProblems(t *testing.T) {
 	b.reads("1 problem", lastLineOfUnstable)
 }
 
-// raisable is a fleet at level 0 until it is raised.
-type raisable struct{ level atomic.Uint32 }
-
-func (r *raisable) FleetLevel(context.Context) (fleetlevel.Status, error) {
-	return fleetlevel.Status{Level: uint(r.level.Load()), Next: fleetlevel.Known}, nil
-}
-
-func (r *raisable) RaiseFleetLevel(context.Context, string) (string, error) {
-	r.level.Store(fleetlevel.Known)
-	return "", nil
-}
-
 // prunable is a door on which a ConfigMap was removed from its file.
 type prunable struct{}
 
@@ -75,14 +61,11 @@ func (prunable) Prune(context.Context, prune.Request) (prune.Result, error) {
 }
 
 func TestNotesAreShownAndAreNoProblems(t *testing.T) {
-	levels := &raisable{}
-	s := simulate(t, 3, 1, []string{"web"}, func(o *api.Options) { o.Levels, o.Pruner = levels, prunable{} })
+	s := simulate(t, 3, 1, []string{"web"}, func(o *api.Options) { o.Pruner = prunable{} })
 	s.sets["web"].object.Spec.Template.Spec.NodeSelector = map[string]string{"gpu": "a"}
 	s.change("web", func(told *daemonset.Status) { *told = daemonset.Status{Node: told.Node, Generation: 1} }, 0, 1, 2)
 	b := open(t, s.Config(t, "ann", "picket:viewers"))
-	b.reads("Nothing is wrong", "Warning: every host stores all Secrets", "picket finish-upgrade", "this DaemonSet matches no host: node selector gpu=a", "picket get nodes --show-labels")
+	b.reads("Nothing is wrong", "this DaemonSet matches no host: node selector gpu=a", "picket get nodes --show-labels")
 	b.reads("Removed from the manifests directory, but still in the fleet: configmap/default/old", "picket prune --dry-run")
 	b.picture("notes", 1280, 700)
-	_, _ = levels.RaiseFleetLevel(t.Context(), "")
-	b.until(`!document.body.innerText.includes("every host stores all Secrets")`)
 }

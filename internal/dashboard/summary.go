@@ -22,7 +22,6 @@ type summary struct {
 	Fleet    string            `json:"fleet,omitempty"` // its name
 	OK       bool              `json:"ok"`
 	Hosts    report.HostCounts `json:"hosts"`
-	Warning  string            `json:"warning,omitempty"` // set if Secrets are unprotected
 	Problems []problem         `json:"problems"`
 	Jobs     []report.JobLine  `json:"jobs,omitempty"`
 	Notes    []note            `json:"notes"`
@@ -92,11 +91,7 @@ func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary
 			f.leadWithCause(&problems[i])
 		}
 	}
-	sum := &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Problems: problems, Jobs: orderJobs(status.Jobs), Notes: notesOf(status)}
-	if w.level != nil {
-		sum.Warning = w.level.Unprotected()
-	}
-	return sum
+	return &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Problems: problems, Jobs: orderJobs(status.Jobs), Notes: notesOf(status)}
 }
 
 // appendProblems appends problems with their cached diagnoses. If the cache is stale, it starts to refresh it.

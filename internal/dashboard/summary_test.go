@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -91,52 +92,14 @@ func TestChangedLabelsAreANote(t *testing.T) {
 }
 
 // levelAPI responds to every request with the level of a fleet.
-type levelAPI struct{ level *atomic.Uint32 }
+type levelAPI struct {
+	level *atomic.Pointer[fleetlevel.Status]
+}
 
 func (l levelAPI) RoundTrip(*http.Request) (*http.Response, error) {
 	r := httptest.NewRecorder()
-	err := json.NewEncoder(r).Encode(fleetlevel.Status{Level: uint(l.level.Load())})
+	err := json.NewEncoder(r).Encode(l.level.Load())
 	return r.Result(), err
-}
-
-// A door of an earlier release has stored the annotation, and all pods look healthy.
-func TestUncheckedOverridesAreAProblem(t *testing.T) {
-	simtest.Run(t, func(t *testing.T) {
-		var level atomic.Uint32
-		level.Store(uint32(fleetlevel.Level6))
-		w := watcherOf(ready)
-		w.api = API{Base: &url.URL{Scheme: "http", Host: "api"}, RoundTripper: levelAPI{&level}}
-		go w.pollLevel(t.Context())
-		meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
-		for _, step := range []struct {
-			level           fleetlevel.Features
-			overrides, want string
-		}{
-			{fleetlevel.Level6, "[]", "Annotation needs a finished upgrade;"},
-			{fleetlevel.Level6, "- nodes", "Annotation needs a finished upgrade;Overrides are invalid;"},
-			{fleetlevel.Level7, "- nodes", "Overrides are invalid;"},
-		} {
-			level.Store(uint32(step.level))
-			select {
-			case change := <-w.changes:
-				change()
-			case <-time.After(time.Minute):
-				t.Fatal("the level is no longer requested")
-			}
-			meta.Generation++
-			ds := &appsv1.DaemonSet{ObjectMeta: meta}
-			ds.Spec.Template.Annotations = map[string]string{overrides.Annotation: step.overrides}
-			w.setChanged(ds, false)
-			w.applyWhy(w.sets["default/web"], &daemonset.Why{ObjectMeta: meta})
-			got := ""
-			for _, p := range w.buildSnapshot(t.Context()).Sum.Problems {
-				got += p.Title + ";"
-			}
-			if got != step.want {
-				t.Errorf("%+v: got %q", step, got)
-			}
-		}
-	})
 }
 
 func TestTitlesOfConditions(t *testing.T) {
@@ -149,5 +112,49 @@ func TestTitlesOfConditions(t *testing.T) {
 		if got := titleOf(report.Problem{Hosts: []string{"a"}, Reason: reason}, &corev1.Node{}); got != want {
 			t.Errorf("%s: got %q, want %q", reason, got, want)
 		}
+	}
+}
+
+func problemTitles(ctx context.Context, w *watcher) (titles string) {
+	for _, p := range w.buildSnapshot(ctx).Sum.Problems {
+		titles += p.Title + ";"
+	}
+	return titles
+}
+
+// All pods look healthy during a hold.
+func TestAnIncompleteUpgradeIsAProblem(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		var level atomic.Pointer[fleetlevel.Status]
+		level.Store(&fleetlevel.Status{Level: fleetlevel.Lowest, Hold: &fleetlevel.Hold{Hosts: []string{"old"}}})
+		w := watcherOf(ready)
+		w.api = API{Base: &url.URL{Scheme: "http", Host: "api"}, RoundTripper: levelAPI{&level}}
+		go w.pollHold(t.Context())
+
+		for _, want := range []string{"Upgrade incomplete;", ""} {
+			select {
+			case change := <-w.changes:
+				change()
+			case <-time.After(time.Minute):
+				t.Fatal("the level is no longer requested")
+			}
+			if got := problemTitles(t.Context(), w); got != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+			level.Store(&fleetlevel.Status{Level: fleetlevel.Known})
+		}
+	})
+}
+
+// A door of an earlier release has stored the annotation, and all pods look healthy.
+func TestUncheckedOverridesAreAProblem(t *testing.T) {
+	w := watcherOf(ready)
+	ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", Generation: 1}}
+	ds.Spec.Template.Annotations = map[string]string{overrides.Annotation: "- nodes"}
+	w.setChanged(ds, false)
+	w.applyWhy(w.sets["default/web"], &daemonset.Why{ObjectMeta: ds.ObjectMeta})
+
+	if got := problemTitles(t.Context(), w); got != "Overrides are invalid;" {
+		t.Errorf("got %q", got)
 	}
 }

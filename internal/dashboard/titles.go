@@ -42,7 +42,6 @@ var daemonSetTitles = map[string]string{
 	daemonset.ImagesFallback:                          "Image tag lookup failed",
 	daemonset.ImagesRefused:                           "Image tag lookup failed",
 	daemonset.ImagesUnreachable:                       "Image tag lookup failed",
-	reasons.UpgradeRequired:                           "Annotation needs a finished upgrade",
 	reasons.InvalidOverrides:                          "Overrides are invalid",
 	string(condition.PodRequestsRefused.Type):         condition.PodRequestsRefused.Title,
 }

@@ -113,7 +113,7 @@ func (w *watcher) run(ctx context.Context) {
 	go listAndWatch(ctx, w, pathNodes, w.replaceNodes, w.nodeChanged)
 	go listAndWatch(ctx, w, pathDaemonSets, w.replaceSets, w.setChanged)
 	go listAndWatch(ctx, w, pathJobs, w.replaceJobs, w.jobChanged)
-	go w.pollLevel(ctx)
+	go w.pollHold(ctx)
 	go w.fetchFleetName(ctx)
 	go w.pollNotes(ctx)
 	publishTimer, resync := time.NewTimer(time.Hour), time.NewTicker(resyncInterval)
@@ -156,11 +156,6 @@ func listAndWatch[T any](ctx context.Context, w *watcher, path string, all func(
 			Items    []T             `json:"items"`
 		}
 		err := w.api.get(ctx, path, nil, &list)
-		if path == pathJobs && hasCode(err, http.StatusNotFound) { // an earlier release has no Jobs, but the agent may be upgraded
-			w.do(ctx, func() { all(nil) })
-			chans.Sleep(ctx, maxRetryDelay)
-			continue
-		}
 		if err == nil {
 			w.do(ctx, func() { w.apiError = ""; all(list.Items) })
 			retry = 0
@@ -398,31 +393,27 @@ func (w *watcher) buildSnapshot(ctx context.Context) *snapshot {
 	return p
 }
 
-// fetchFleetName retries until the API responds. Agents of earlier releases do not report the name.
+// fetchFleetName retries until the API responds.
 func (w *watcher) fetchFleetName(ctx context.Context) {
 	for ; ctx.Err() == nil; chans.Sleep(ctx, resyncInterval) {
 		var info fleetinfo.Info
 		if err := w.api.get(ctx, route.Fleet, nil, &info); err == nil {
 			w.do(ctx, func() { w.fleet = info.Name })
 			return
-		} else if hasCode(err, http.StatusNotFound) {
-			return
 		}
 	}
 }
 
-// pollLevel follows the fleet level until no part of the report depends on it any more. The level never falls.
-func (w *watcher) pollLevel(ctx context.Context) {
+// pollHold follows the fleet level for as long as a hold is possible. The level never falls.
+func (w *watcher) pollHold(ctx context.Context) {
 	for ; ctx.Err() == nil; chans.Sleep(ctx, resyncInterval) {
 		level := &fleetlevel.Status{}
-		switch err := w.api.get(ctx, route.FleetLevel, nil, level); {
-		case hasCode(err, http.StatusNotFound): // the first release has no levels
-			return
-		case err != nil:
+		if w.api.get(ctx, route.FleetLevel, nil, level) != nil {
 			continue // the watches report an unreachable API
 		}
+
 		w.do(ctx, func() { w.level = level })
-		if fleetlevel.Level7.EnabledAt(level.Level) {
+		if level.Level >= fleetlevel.Previous {
 			return
 		}
 	}

@@ -4,7 +4,7 @@ package fleetinfo
 // MaxDoors limits Info.Doors, because every host of a large fleet may be a door.
 const MaxDoors = 16
 
-// Info describes a fleet as one of its hosts knows it. route.Fleet serves it; earlier releases respond with 404.
+// Info describes a fleet as one of its hosts knows it. route.Fleet serves it.
 type Info struct {
 	Name string `json:"name"`
 	// Host is the name of the responding host.

@@ -54,7 +54,7 @@ const (
 // DefaultSettle is the default of AnnotationSettle.
 const DefaultSettle = time.Minute
 
-// RebootChecks are the annotations that decide when a host may go down, and when it is back. They need fleet level 8.
+// RebootChecks are the annotations that decide when a host may go down, and when it is back.
 var RebootChecks = []string{AnnotationSettle, AnnotationBefore, AnnotationAfter}
 
 // ParseSettle parses the value of AnnotationSettle.

@@ -11,8 +11,6 @@ import (
 
 // Input is all that Decide needs.
 type Input struct {
-	// Enabled reports whether the fleet level allows pruning.
-	Enabled bool
 	// Doors are all doors of the fleet, reachable or not. The first is the door that decides.
 	Doors []Door
 	// Stored has the existing objects among those that the doors have dropped.
@@ -28,9 +26,8 @@ type Input struct {
 // Door is a door with its answer.
 type Door struct {
 	Name string
-	// Inventory is nil if the door has not answered. Then Outdated is set, or Error has the cause.
+	// Inventory is nil if the door has not answered. Then Error has the cause.
 	Inventory *Inventory
-	Outdated  bool
 	Error     string
 }
 
@@ -61,11 +58,6 @@ func Decide(in Input) Result {
 		} else {
 			result.Kept = append(result.Kept, c)
 		}
-	}
-	if !in.Enabled {
-		result.Blockers = append(result.Blockers, Blocker{
-			Reason: FleetLevel, Message: "pruning is not available until the upgrade is finished (fleet level 7)", Command: "picket finish-upgrade  # when all hosts run this release; they cannot be downgraded afterwards",
-		})
 	}
 	for _, door := range in.Doors {
 		if b := findBlocker(in, door, len(result.Objects) > 0); b.Reason != "" {
@@ -144,8 +136,6 @@ func findBlocker(in Input, door Door, deletes bool) Blocker {
 		return Blocker{Reason: reason, Message: message, Command: command}
 	}
 	switch inv := door.Inventory; {
-	case door.Outdated:
-		return blocker(DoorOutdated, "its picketd is too old to list its files", "picketd --version  # on "+door.Name+", and upgrade it")
 	case inv == nil:
 		return blocker(DoorUnreachable, "cannot get the list of files from this door: "+door.Error,
 			"picket delete node "+door.Name+"  # only if the host is permanently gone; otherwise start it")

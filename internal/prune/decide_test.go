@@ -18,7 +18,7 @@ var (
 
 // webRemoved returns two doors that have both dropped web and its ConfigMap.
 func webRemoved() Input {
-	in := Input{Enabled: true, Quiet: time.Minute, Stored: map[Ref]Stored{}, Uses: map[Ref][]Ref{web: {config}}}
+	in := Input{Quiet: time.Minute, Stored: map[Ref]Stored{}, Uses: map[Ref][]Ref{web: {config}}}
 	for _, ref := range []Ref{web, config, shop} {
 		in.Stored[ref] = Stored{Birth: 1, Content: "c"}
 	}
@@ -62,9 +62,7 @@ func TestDecide(t *testing.T) {
 		{"unreadable", func(in *Input, _ *Inventory) { in.Stored[config] = Stored{Birth: 1, Unreadable: true} }, "web config:Unreadable"},
 		{"used by another DaemonSet", func(in *Input, _ *Inventory) { in.Uses[other] = []Ref{config} }, "web config:InUse"},
 		{"a namespace", func(_ *Input, b *Inventory) { b.Dropped = []Dropped{{shop, "ns.yaml", 1, "c"}} }, "config web shop:Namespace"},
-		{"the fleet level is too low", func(in *Input, _ *Inventory) { in.Enabled = false }, "config web !FleetLevel"},
 		{"a door is down", func(in *Input, _ *Inventory) { in.Doors[1].Inventory = nil }, "config web b!DoorUnreachable"},
-		{"a door is old", func(in *Input, _ *Inventory) { in.Doors[1] = Door{Name: "b", Outdated: true} }, "config web b!DoorOutdated"},
 		{"missing", func(_ *Input, b *Inventory) { *b = Inventory{Missing: true} }, "config web b!DirectoryMissing"},
 		{"invalid", func(_ *Input, b *Inventory) { b.Error = "syntax" }, "config web b!InvalidFiles"},
 		{"invalid, with nothing to delete", func(in *Input, b *Inventory) { b.Error, in.Stored = "syntax", nil }, "b!InvalidFiles"},
@@ -93,7 +91,7 @@ func TestDecide(t *testing.T) {
 }
 
 func randomInput(r *rand.Rand) Input {
-	in := Input{Enabled: r.IntN(20) > 0, Stored: map[Ref]Stored{}, Uses: map[Ref][]Ref{}}
+	in := Input{Stored: map[Ref]Stored{}, Uses: map[Ref][]Ref{}}
 	var refs []Ref
 	for i := range 9 {
 		ref := Ref{Kind: []string{"DaemonSet", "Secret", "Namespace"}[i%3], Name: fmt.Sprint(i)}
@@ -124,7 +122,7 @@ func randomInput(r *rand.Rand) Input {
 // isSafe states the rules of a deletion independently of Decide.
 func isSafe(in Input, ref Ref, deleted []Object) bool {
 	stored, exists := in.Stored[ref]
-	safe, dropped := in.Enabled && exists && !stored.ByHand && ref.Kind != "Namespace", false
+	safe, dropped := exists && !stored.ByHand && ref.Kind != "Namespace", false
 	for _, door := range in.Doors {
 		inv := door.Inventory
 		if inv == nil || inv.Missing || inv.Changing || slices.Contains(inv.Defined, ref) || len(inv.Defined) == 0 && len(inv.Dropped) > 0 {

@@ -71,7 +71,7 @@ type Inventory struct {
 	Dropped   []Dropped `json:"dropped"`
 	// Objects is a hash of the versions of the door's stored objects.
 	Objects string `json:"objects"`
-	// InEffect is Objects without the obsolete objects, which each host deletes at its own time. Releases up to 1.3.0 lack it.
+	// InEffect is Objects without the obsolete objects, which each host deletes at its own time.
 	InEffect string `json:"inEffect,omitempty"`
 }
 
@@ -125,9 +125,7 @@ type Blocker struct {
 
 // The reasons of Blocker.
 const (
-	FleetLevel        = "FleetLevel"
 	DoorUnreachable   = "DoorUnreachable"
-	DoorOutdated      = "DoorOutdated"
 	DoorsDiffer       = "DoorsDiffer"
 	DirectoryMissing  = "DirectoryMissing"
 	DirectoryEmpty    = "DirectoryEmpty"

@@ -15,9 +15,11 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Fake is an in-memory runtime for tests of its callers. It records each mutating call as text without the pod's UID ("create web-0").
-// SetFail and SetHang inject faults by that text. It is safe for concurrent use.
+// Fake is an in-memory runtime for tests of its callers. It records each mutating call as text with the container's name and attempt
+// ("create web-0"). SetFail and SetHang inject faults by that text. It is safe for concurrent use.
 type Fake struct {
+	names sync.Map // see nameOf
+
 	mu          sync.Mutex
 	calls       []string
 	at          []time.Time
@@ -56,13 +58,16 @@ func NewFake() *Fake {
 	}
 }
 
-// ShortID drops the pod's uid from a container's id: "web-0".
-func ShortID(id string) string {
-	const uid = 36
-	if len(id) > uid && id[uid] == '-' {
-		return id[uid+1:]
+// nameOf returns "<name>-<attempt>" for the ID of a container that the fake has ever seen. Other text is returned as it is.
+func (f *Fake) nameOf(id string) string {
+	if name, ok := f.names.Load(id); ok {
+		return fmt.Sprint(name)
 	}
 	return id
+}
+
+func (f *Fake) rememberName(id, name string, attempt int) {
+	f.names.Store(id, fmt.Sprint(name, "-", attempt))
 }
 
 // recordCall records a call and returns the fault that is configured for it.
@@ -167,7 +172,8 @@ func (f *Fake) TearDownPod(ctx context.Context, p runtime.PodConfig) error {
 }
 
 func (f *Fake) CreateContainer(ctx context.Context, c runtime.ContainerConfig) error {
-	if err := f.recordCall(ctx, "create %s", ShortID(c.ID)); err != nil {
+	f.rememberName(c.ID, c.Name, c.Attempt)
+	if err := f.recordCall(ctx, "create %s", f.nameOf(c.ID)); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -182,7 +188,7 @@ func (f *Fake) CreateContainer(ctx context.Context, c runtime.ContainerConfig) e
 
 // LabelContainer sets labels of a container. An empty value removes a label.
 func (f *Fake) LabelContainer(ctx context.Context, id string, labels map[string]string) error {
-	if err := f.recordCall(ctx, "label %s", ShortID(id)); err != nil {
+	if err := f.recordCall(ctx, "label %s", f.nameOf(id)); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -200,7 +206,7 @@ func (f *Fake) LabelContainer(ctx context.Context, id string, labels map[string]
 }
 
 func (f *Fake) StartContainer(ctx context.Context, id string) error {
-	if err := f.recordCall(ctx, "start %s", ShortID(id)); err != nil {
+	if err := f.recordCall(ctx, "start %s", f.nameOf(id)); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -218,13 +224,13 @@ func (f *Fake) StartContainer(ctx context.Context, id string) error {
 
 // SignalContainer makes the container exit with 143, or 137 for SIGKILL. After SetDeaf only SIGKILL has an effect.
 func (f *Fake) SignalContainer(ctx context.Context, id, signal string) error {
-	if err := f.recordCall(ctx, "signal %s %s", ShortID(id), signal); err != nil {
+	if err := f.recordCall(ctx, "signal %s %s", f.nameOf(id), signal); err != nil {
 		return err
 	}
 	f.mu.Lock()
 	c, ok := f.containers[id]
 	runs := ok && c.State == runtime.ContainerRunning
-	ignoresStop := f.ignoresStop[ShortID(id)]
+	ignoresStop := f.ignoresStop[f.nameOf(id)]
 	f.mu.Unlock()
 	switch {
 	case !runs:
@@ -238,7 +244,7 @@ func (f *Fake) SignalContainer(ctx context.Context, id, signal string) error {
 }
 
 func (f *Fake) RemoveContainer(ctx context.Context, id string) error {
-	if err := f.recordCall(ctx, "remove %s", ShortID(id)); err != nil {
+	if err := f.recordCall(ctx, "remove %s", f.nameOf(id)); err != nil {
 		return err
 	}
 	f.Forget(id)
@@ -246,7 +252,7 @@ func (f *Fake) RemoveContainer(ctx context.Context, id string) error {
 }
 
 func (f *Fake) ContainerStatus(ctx context.Context, id string) (runtime.ContainerStatus, error) {
-	if err := f.recordCall(ctx, "status %s", ShortID(id)); err != nil {
+	if err := f.recordCall(ctx, "status %s", f.nameOf(id)); err != nil {
 		return runtime.ContainerStatus{}, err
 	}
 	f.mu.Lock()
@@ -255,7 +261,7 @@ func (f *Fake) ContainerStatus(ctx context.Context, id string) (runtime.Containe
 	switch {
 	case !ok:
 		return runtime.ContainerStatus{}, runtime.ErrNotFound
-	case f.silent[ShortID(id)]:
+	case f.silent[f.nameOf(id)]:
 		return runtime.ContainerStatus{}, runtime.ErrUnavailable
 	}
 	return *c, nil
@@ -267,7 +273,7 @@ func (f *Fake) Exec(ctx context.Context, id string, e runtime.ExecConfig) (int, 
 		ctx, cancel = context.WithTimeout(ctx, e.Timeout)
 		defer cancel()
 	}
-	if err := f.injectFault(ctx, "exec "+ShortID(id)); err != nil {
+	if err := f.injectFault(ctx, "exec "+f.nameOf(id)); err != nil {
 		return 0, err
 	}
 	f.mu.Lock()
@@ -281,7 +287,7 @@ func (f *Fake) Exec(ctx context.Context, id string, e runtime.ExecConfig) (int, 
 
 // Attach blocks without output until ctx is done.
 func (f *Fake) Attach(ctx context.Context, id string, _ runtime.AttachConfig) error {
-	if err := f.injectFault(ctx, "attach "+ShortID(id)); err != nil {
+	if err := f.injectFault(ctx, "attach "+f.nameOf(id)); err != nil {
 		return err
 	}
 	<-ctx.Done()
@@ -322,7 +328,7 @@ func (f *Fake) Traffic(podUIDs []string) map[string][]runtime.Interface {
 
 // Stats reports half a core and 1 MiB of memory for a running container.
 func (f *Fake) Stats(ctx context.Context, id string) (runtime.Stats, error) {
-	if err := f.injectFault(ctx, "stats "+ShortID(id)); err != nil {
+	if err := f.injectFault(ctx, "stats "+f.nameOf(id)); err != nil {
 		return runtime.Stats{}, err
 	}
 	f.mu.Lock()
@@ -390,12 +396,12 @@ func (f *Fake) ImageUsage() (count int, bytes int64) { return 1, 1 << 20 }
 
 // LayerUsage returns the value set by SetLayer, or 0.
 func (f *Fake) LayerUsage(ctx context.Context, id string) (int64, error) {
-	if err := f.injectFault(ctx, "usage "+ShortID(id)); err != nil {
+	if err := f.injectFault(ctx, "usage "+f.nameOf(id)); err != nil {
 		return 0, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.layers[ShortID(id)], nil
+	return f.layers[f.nameOf(id)], nil
 }
 
 // ImageStore returns an empty path.
@@ -454,5 +460,5 @@ func (f *Fake) Close() error { return nil }
 
 // FlushLog only returns the fault that is configured for it ("flush web-0").
 func (f *Fake) FlushLog(ctx context.Context, id string) error {
-	return f.injectFault(ctx, "flush "+ShortID(id))
+	return f.injectFault(ctx, "flush "+f.nameOf(id))
 }

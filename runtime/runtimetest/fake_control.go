@@ -33,18 +33,18 @@ func (f *Fake) SetHang(prefix string, on bool) {
 	f.hang[prefix] = true
 }
 
-// SetDeaf makes a container ("web-0") ignore its stop signal.
+// SetDeaf makes a container (its ID, or "web-0") ignore its stop signal.
 func (f *Fake) SetDeaf(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.ignoresStop[name] = true
+	f.ignoresStop[f.nameOf(name)] = true
 }
 
-// SetSilent sets whether the shim of a container ("web-0") is unresponsive.
+// SetSilent sets whether the shim of a container (its ID, or "web-0") is unresponsive.
 func (f *Fake) SetSilent(name string, on bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.silent[name] = on
+	f.silent[f.nameOf(name)] = on
 }
 
 // SetExec sets the implementation of Exec. By default every command succeeds without output.
@@ -75,11 +75,11 @@ func (f *Fake) SetNetworkRefused(text string) {
 	f.refused = text
 }
 
-// SetLayer sets the result of LayerUsage for a container ("web-0").
+// SetLayer sets the result of LayerUsage for a container (its ID, or "web-0").
 func (f *Fake) SetLayer(name string, bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.layers[name] = bytes
+	f.layers[f.nameOf(name)] = bytes
 }
 
 // SetSend sets a function that receives all events, in addition to the subscribers.
@@ -148,6 +148,7 @@ func (f *Fake) Add(c runtime.ContainerStatus) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.containers[c.ID] = &c
+	f.rememberName(c.ID, c.Name, c.Attempt)
 }
 
 // Forget removes a container without recording a call.
@@ -165,7 +166,7 @@ func (f *Fake) List() []runtime.ContainerStatus {
 	var all []runtime.ContainerStatus
 	for _, c := range f.containers {
 		s := *c
-		if f.silent[ShortID(c.ID)] {
+		if f.silent[f.nameOf(c.ID)] {
 			s.State, s.Pid, s.StartedAt, s.FinishedAt, s.ExitCode = runtime.ContainerSilent, 0, time.Time{}, time.Time{}, 0
 		}
 		all = append(all, s)

@@ -45,7 +45,7 @@ type Options struct {
 	// Standalone reports whether host i starts as after the installation of the package: without certificates, cluster.name and
 	// cluster.join, and with the default addresses. It is for picket init and picket join. If nil, all hosts are in the lab's fleet.
 	Standalone func(i int) bool
-	// Unraised starts the fleet at level 0, like a fleet that was created with an earlier release.
+	// Unraised gives the fleet an authority without a level, as the first release did. It is for tests of upgrades.
 	Unraised bool
 	// PrivateCNI gives each host its own /etc/cni, /opt/cni and /var/lib/cni, and its own /run, which a crash empties. The lab's process
 	// then does not see the host's mounts. Hosts also get a default route, from which network plugins choose their interface.

@@ -69,30 +69,18 @@ func onDisk(t *testing.T, h *lab.Host, text []byte) (found bool) {
 	return found
 }
 
-// The bytes of a Secret are on doors and where a pod names it, and nowhere on other hosts, also when they had it before the fleet was raised.
+// The bytes of a Secret are on doors and where a pod names it, and nowhere on other hosts.
 func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
 	t.Parallel()
-	f := newRealFleet(t, 3, 0, lab.Options{Unraised: true, NoDoor: func(i int) bool { return i > 0 }})
+	f := newRealFleet(t, 3, 0, lab.Options{NoDoor: func(i int) bool { return i > 0 }})
 	door, user, other := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	first, second := []byte(rand.Text()), []byte(rand.Text())
 	f.Run(door, "", "create", "secret", "generic", "login", "--from-literal=password="+string(first))
-	f.Until("all hosts have it at first", func() bool {
-		out, err := f.Try(other, "", "get", "secret", "login", "-o", "name")
-		return err == nil && out != ""
-	})
-	const warning = "every host stores all Secrets"
-	if out, _ := f.Try(door, "", "status"); !strings.Contains(out, warning) {
-		t.Errorf("picket status does not warn:\n%s", out)
-	}
-	if out, err := door.Picket(t.Context(), "label", "secret/login", "a=b").CombinedOutput(); err != nil || !strings.Contains(string(out), warning) {
-		t.Errorf("a write of a Secret does not warn: %v: %s", err, out)
-	}
-	f.Run(door, "", "raise")
 	web := strings.Replace(fleetWeb, "    spec:\n", "    spec:\n      nodeSelector: {kubernetes.io/hostname: host-02}\n      volumes: [{name: login, secret: {secretName: login}}]\n", 1)
 	web += "        volumeMounts: [{name: login, mountPath: /login}]\n"
 	f.Run(door, web, "apply", "-f", "-")
 	f.Until("web runs", func() bool { return len(f.pods(door)) == 1 })
-	f.Until("the other host forgets it", func() bool {
+	f.Until("the other host lacks it", func() bool {
 		_, err := f.Try(other, "", "get", "secret", "login", "-o", "name")
 		return err != nil && strings.Contains(err.Error(), "not found")
 	})
@@ -114,7 +102,7 @@ func TestRealSecretsAreWhereTheyAreNeeded(t *testing.T) {
 			t.Errorf("%s has it readable on its disk", h.Name)
 		}
 	}
-	if inMemory(t, other.PID(), second) {
+	if inMemory(t, other.PID(), first) || inMemory(t, other.PID(), second) {
 		t.Error("a host has a Secret that none of its pods names")
 	}
 }

@@ -111,14 +111,3 @@ func TestRealCorrectedAdvertiseAndACopy(t *testing.T) {
 	t.Logf("every host reports the copy after %s", since(began))
 	f.Must(f.callsAPIAt(f.subject.UplinkAddress()))
 }
-
-// A host of release 1.2.0 keeps an address for as long as that address answers.
-func TestRealCorrectedAdvertiseBesideAnEarlierRelease(t *testing.T) {
-	t.Parallel()
-	// The earlier release is there from the start. A fleet of new hosts would choose a fleet level that it does not support.
-	f := newStoppedFleet(t, 0)
-	f.Must(f.witness.Install(labtest.Release(t, "5f080406")))
-	f.start()
-	f.awaitAddress(f.subject.Address)
-	f.correctAdvertise()
-}

@@ -29,7 +29,6 @@ var mayBeRead = map[string][]string{
 	"it is part of a key, a stored command or a format": {
 		" deleted", "join ", "renewed by picket:", "picket token create", "picket pki host", " --browser ", prunedlog.Notice,
 	},
-	"only an earlier release sends no field":    {"pod ", "; open ", " was not found in the registry", " has left the fleet"},
 	"package api writes and reads one constant": {"picket does not allow pods to do this, regardless of RBAC: "},
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -98,7 +97,7 @@ func withoutLookup(manifest string) string {
 
 // hold updates the canary, if the fleet has waves with that build.
 func (f *fleet) hold(b build, step int) {
-	if b.has(fleetlevel.Level6) {
+	if b.has(levelOfWaves) {
 		f.apply(f.Hosts[0], withoutLookup(heldDaemon("held", step, 0)))
 		f.Eventually("the update is not held", func() error {
 			_, err := f.Try(f.Hosts[0], "", "wait", "ds/held", `--for=jsonpath={.status.conditions[?(@.reason=="WaveHeld")].status}=True`, "--timeout=5s")

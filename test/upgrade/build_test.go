@@ -18,8 +18,20 @@ type build struct {
 	level uint   // the highest fleet level that it supports
 }
 
+// The levels with which releases have introduced what the tests use.
+const (
+	levelOfWaves        = 6
+	levelOfPodAPI       = 7 // and of Services
+	levelOfSnapshots    = 8
+	levelOfProtection   = 9
+	levelOfPortConflict = 10
+)
+
 // has reports whether the build supports the features of a level.
-func (b build) has(features fleetlevel.Features) bool { return features.EnabledAt(b.level) }
+func (b build) has(level uint) bool { return b.level >= level }
+
+// runsBesideThisSource reports whether a fleet of the release can be upgraded host by host.
+func (b build) runsBesideThisSource() bool { return b.has(fleetlevel.Previous) }
 
 // releases returns those of releases.txt, without their programs.
 func releases(t testing.TB) (builds []build) {
@@ -31,7 +43,7 @@ func releases(t testing.TB) (builds []build) {
 }
 
 // isLastWithoutSnapshots reports whether the build is the last release that has no snapshots of ConfigMaps.
-func (b build) isLastWithoutSnapshots() bool { return b.level == uint(fleetlevel.Level7) }
+func (b build) isLastWithoutSnapshots() bool { return b.level == levelOfSnapshots-1 }
 
 // built returns a release with its programs, which it builds only once.
 func (b build) built(t *testing.T) build {

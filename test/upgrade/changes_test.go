@@ -22,14 +22,11 @@ func Renamed(body []byte, from, to string) []byte {
 	return []byte(strings.ReplaceAll(string(body), strconv.Quote(from)+":", strconv.Quote(to)+":"))
 }`},
 	{"internal/spec/poddefaults/poddefaults.go", "func Set(spec *corev1.PodSpec) {\n", "func Set(spec *corev1.PodSpec) {\n\tIfZero(&spec.Subdomain, \"yes\")\n"},
-	{"agent/fleetlevel/fleetlevel.go", "const Known = ", "const Known = 1 + "},
+	{"agent/fleetlevel/fleetlevel.go", "\tKnown = ", "\tKnown = 1 + "},
 	{"agent/internal/workload/rollout/execute.go", "d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode()", "m.withLater(d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode())"},
 	{"agent/internal/workload/rollout/execute.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
 	{"agent/internal/workload/rollout/rollout.go", "func New(", `func (m *Manager) withLater(status []byte) []byte {
-	if m.Fleet.Level() > 0 {
-		return append(status, 0, 1) // 0: the pod is stable
-	}
-	return status
+	return append(status, 0, 1) // 0: the pod is stable
 }
 
 func New(`},

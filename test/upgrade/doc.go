@@ -1,3 +1,3 @@
-// Package upgrade has the test that runs this source beside every release, on real hosts: `make upgrade-test`. What it holds the
-// product to is in docs/upgrades.md.
+// Package upgrade has the test that upgrades a fleet of every release to this source, on real hosts: `make upgrade-test`. The rules
+// are in docs/upgrades.md.
 package upgrade

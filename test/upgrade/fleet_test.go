@@ -33,7 +33,7 @@ type fleet struct {
 
 func newFleet(t *testing.T, b build) *fleet {
 	t.Helper()
-	f := &fleet{Fleet: labtest.NewFleet(t, 3, lab.Options{Binaries: b.dir, Unraised: true, Log: t.Output()}), runs: map[*lab.Host]build{}}
+	f := &fleet{Fleet: labtest.NewFleet(t, 3, lab.Options{Binaries: b.dir, Unraised: true, Labels: labelsOf, Log: t.Output()}), runs: map[*lab.Host]build{}}
 	t.Cleanup(func() {
 		if t.Failed() {
 			f.keepLogs()

@@ -13,8 +13,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/picketd/picket/agent/fleetlevel"
 )
 
 // heldAnnotations make the last host the canary.
@@ -40,7 +38,7 @@ func TestUpgradeDuringAHold(t *testing.T) {
 	all, this := releases(t), thisSource(t)
 	t.Parallel()
 	for _, old := range all {
-		if old.has(fleetlevel.Level7) {
+		if old.has(levelOfSnapshots - 1) {
 			t.Run(old.name, func(t *testing.T) {
 				old := old.built(t)
 				t.Parallel()
@@ -67,7 +65,7 @@ func upgradeDuringAHold(t *testing.T, old, this build) {
 	for _, name := range all {
 		f.Run(door, "", "rollout", "status", "daemonset/"+name, "--timeout=60s")
 	}
-	if old.has(fleetlevel.Level9) {
+	if old.has(levelOfProtection) {
 		f.Run(door, "", "annotate", "daemonset/soaking", "daemonset/restored", "picket.io/protect=true")
 	}
 	f.apply(door, heldDaemon("template", 1, 0)+configMap("config", 1)+soakingDaemon(1))
@@ -80,9 +78,12 @@ func upgradeDuringAHold(t *testing.T, old, this build) {
 	before := f.processes()
 	for _, h := range f.Hosts {
 		f.install(h, this)
-		f.awaitHolds("template", "config")
+		if old.runsBesideThisSource() {
+			f.awaitHolds("template", "config")
+		}
 		f.unchanged(before)
 	}
+	f.awaitHolds("template", "config")
 	f.Run(door, "", "finish-upgrade")
 	f.sameEverywhere()
 	f.apply(door, heldDaemon("idle", 0, 0)+heldDaemon("template", 1, 0)+heldDaemon("config", 0, 1))

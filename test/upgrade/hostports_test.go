@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -56,7 +55,7 @@ func TestHostPortBesideAListener(t *testing.T) {
 	all, this := releases(t), thisSource(t)
 	t.Parallel()
 	for _, old := range all {
-		if old.has(fleetlevel.Level9) {
+		if old.has(levelOfProtection) {
 			t.Run(old.name, func(t *testing.T) {
 				old := old.built(t)
 				t.Parallel()
@@ -73,7 +72,7 @@ func upgradeBesideListeners(t *testing.T, old, this build) {
 	f.raiseToOwnLevel()
 	door, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
 	f.Run(door, "", "protect")
-	refusesListeners := old.has(fleetlevel.Level10) // release 1.2.0 gives a port only to a pod that was first
+	refusesListeners := old.has(levelOfPortConflict) // release 1.2.0 gives a port only to a pod that was first
 	if !refusesListeners {
 		f.startListeners(f.Hosts...)
 	}

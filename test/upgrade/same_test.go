@@ -18,9 +18,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -86,9 +83,6 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 				if r.Kind == "Namespace" { // those that every fleet has are as old as the host that shows them
 					o.SetCreationTimestamp(metav1.Time{})
 				}
-				if r.Kind == "Pod" {
-					deleteNewPodFields(o.Object)
-				}
 				objects[o.GetNamespace()+"/"+o.GetName()] = alike(o.Object)
 			}
 			all[path+"/"+r.Name] = objects
@@ -97,22 +91,7 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 	return all, nil
 }
 
-// deleteNewPodFields deletes the generations and the zone of a pod, which no release below level 7 shows. It also deletes the annotation
-// that records the zone: this source hides it, but a host that went back to an earlier release shows it for the pods that it has kept.
-func deleteNewPodFields(pod map[string]any) {
-	unstructured.RemoveNestedField(pod, "metadata", "annotations", daemonset.AnnotationCopied)
-	unstructured.RemoveNestedField(pod, "metadata", "labels", corev1.LabelTopologyZone)
-	unstructured.RemoveNestedField(pod, "metadata", "generation")
-	status, _ := pod["status"].(map[string]any)
-	delete(status, "observedGeneration")
-	conditions, _ := status["conditions"].([]any)
-	for _, c := range conditions {
-		condition, _ := c.(map[string]any)
-		delete(condition, "observedGeneration")
-	}
-}
-
-// isHostsOwn reports whether each host publishes the object itself. No release below level 7 does.
+// isHostsOwn reports whether each host publishes the object itself.
 func isHostsOwn(kind, name string) bool {
 	return kind == "ServiceAccount" && name == "default" || kind == "ConfigMap" && name == "kube-root-ca.crt"
 }
@@ -123,8 +102,8 @@ func listsOnlyLocalPods(o *unstructured.Unstructured) bool {
 	return o.GetKind() == "Endpoints" && o.GetName() == "inert" || o.GetLabels()[discoveryv1.LabelServiceName] == "inert"
 }
 
-// checkEndpoints checks the hosts that serve endpoints: they list the pods with hostNetwork of all hosts, whatever release these hosts run,
-// and only their own pod on the pod network.
+// checkEndpoints checks that each host lists the pods with hostNetwork of all hosts, whatever release these hosts run, and only its own
+// pod on the pod network.
 func (f *fleet) checkEndpoints() {
 	f.T.Helper()
 	var all []string
@@ -132,9 +111,6 @@ func (f *fleet) checkEndpoints() {
 		all = append(all, h.Name)
 	}
 	for _, h := range f.Hosts {
-		if !f.runs[h].has(fleetlevel.Level7) {
-			continue
-		}
 		for service, want := range map[string][]string{"inert": {h.Name}, "config": all} {
 			f.Eventually("a host lists the wrong endpoints", func() error {
 				out, err := f.Try(h, "", "get", "endpoints", service, "-o", "jsonpath={.subsets[*].addresses[*].nodeName}")
@@ -153,10 +129,6 @@ var own = []string{
 	"subdomain", "laterField", // the next release's field, as it is served and stored
 	"lastTransitionTime",                                                          // when it heard of the change
 	"containerID", "imageID", "startTime", "startedAt", "finishedAt", "lastState", // only its own host knows them of a pod
-	"declaredFeatures",                                      // earlier releases do not show it
-	"clusterIP", "internalTrafficPolicy", "sessionAffinity", // the first release has no defaults for Services
-	// The first release does not show what another host reports of its keys and certificates.
-	pki.AnnotationGossipKeys, pki.AnnotationAuthorities, pki.AnnotationCertifiedBy, pki.AnnotationDoor,
 }
 
 // alike leaves out of a value what hosts may show differently.
@@ -164,11 +136,6 @@ func alike(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		maps.DeleteFunc(v, func(key string, _ any) bool { return slices.Contains(own, key) })
-		if _, isContainerStatus := v["restartCount"]; isContainerStatus { // no release below level 7 shows these
-			delete(v, "allocatedResources")
-			delete(v, "resources")
-			delete(v, "volumeMounts")
-		}
 		for key := range v {
 			v[key] = alike(v[key])
 		}
@@ -178,9 +145,7 @@ func alike(v any) any {
 	case []any:
 		v = slices.DeleteFunc(v, func(e any) bool {
 			condition, _ := e.(map[string]any)
-			// Only the pod's host knows the first. The first release does not show the second, which a door may write before it has seen
-			// that a host of that release is alive.
-			return condition["type"] == string(corev1.PodReadyToStartContainers) || condition["type"] == string(daemonset.ConditionImages)
+			return condition["type"] == string(corev1.PodReadyToStartContainers) // only the pod's host knows it
 		})
 		for i := range v {
 			v[i] = alike(v[i])

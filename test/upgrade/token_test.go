@@ -2,13 +2,7 @@
 
 package upgrade
 
-import (
-	"fmt"
-	"os"
-	"strings"
-
-	"github.com/picketd/picket/agent/fleetlevel"
-)
+import "fmt"
 
 // clientManifest is a DaemonSet with its permissions. It takes the host's name and the directory of picket.
 const clientManifest = `{apiVersion: v1, kind: ServiceAccount, metadata: {name: client}}
@@ -35,7 +29,7 @@ PICKET_KUBECONFIG=/kubeconfig /client/picket get --raw /api/v1/namespaces/defaul
 func (f *fleet) deployClient(picket build) {
 	f.T.Helper()
 	two := f.Hosts[1]
-	f.hasToken = f.runs[two].has(fleetlevel.Level7)
+	f.hasToken = f.runs[two].has(levelOfPodAPI)
 	f.write(two, "client.yaml", "---\n"+fmt.Sprintf(clientManifest, two.Name, picket.dir))
 	f.Eventually("the client does not start", func() error { _, err := f.inClient("true"); return err })
 }
@@ -48,10 +42,6 @@ func (f *fleet) inClient(script string) (string, error) {
 // installations.
 func (f *fleet) checkClient() {
 	f.T.Helper()
-	if !f.runs[f.Hosts[1]].has(fleetlevel.Level7) {
-		f.Eventually("the release does not remove the tokens of replaced pods", f.onlyClientHasToken)
-		return
-	}
 	if !f.hasToken {
 		if out, err := f.inClient("env | grep KUBERNETES; ls /var/run/secrets; kill 1"); out != "" {
 			f.T.Fatalf("a container of the release has %q (%v)", out, err)
@@ -60,22 +50,4 @@ func (f *fleet) checkClient() {
 	}
 	f.Eventually("the client cannot use the API", func() error { _, err := f.inClient(getOwnPod); return err })
 	f.sameEverywhere()
-}
-
-func (f *fleet) onlyClientHasToken() error {
-	two := f.Hosts[1]
-	mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mounts", two.PID()))
-	if err != nil {
-		return err
-	}
-	var tokens []string
-	for line := range strings.Lines(string(mounts)) {
-		if strings.Contains(line, two.DataDir()) && strings.Contains(line, "kube-api-access") {
-			tokens = append(tokens, line)
-		}
-	}
-	if len(tokens) != 1 {
-		return fmt.Errorf("mounted tokens: %q", tokens)
-	}
-	return nil
 }

@@ -18,47 +18,27 @@ import (
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/scripts/lab"
-	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // A fleet of every release is upgraded to this source, and that of the last one to what may be the next release. It keeps its data and its
-// behavior, and no container restarts. With a sample of the releases, the fleet also works while it is mixed. The gate has only the
-// newest release and this source.
+// behavior, and no container restarts. A fleet of the last release also works while it is mixed. The gate has the last release, and the
+// first one, which has the most to migrate.
 func TestUpgrade(t *testing.T) {
 	all := releases(t)
 	if longtest.Gate() {
-		all = all[len(all)-1:]
+		all = []build{all[0], all[len(all)-1]}
 	}
 	this := thisSource(t)
 	t.Parallel()
+
 	for i, old := range all {
 		t.Run(old.name, func(t *testing.T) {
-			mixed := slices.Contains(labtest.SampleOf(all), old)
 			old := old.built(t)
 			t.Parallel()
 			f := newFleet(t, old)
 			f.raiseToOwnLevel()
-			f.furnish()
-			f.deployClient(this)
-			recorded := f.recordBehavior(old)
-			if old.level == uint(fleetlevel.Level6) {
-				f.checkOverrides(this)
-			}
-			if mixed {
-				f.Must(f.Registry.Refuse())
-				f.upgradeHosts(this, f.Hosts[0])
-				f.checkBehavior(recorded)
-				f.Must(f.Registry.Reopen())
-				f.upgrade(old, this)
-			}
-			f.Must(f.Registry.Refuse())
-			f.upgradeHosts(this, f.Hosts...)
-			f.hold(old, 2)
-			f.checkBehavior(recorded)
-			f.Must(f.Registry.Reopen())
-			f.remove(f.Hosts[0], recorded.daemonSets...)
-			f.checkClient()
-			f.raise(old, this)
+			f.checkUpgrade(old, this)
+
 			if i == len(all)-1 && !longtest.Gate() {
 				next := nextRelease(t, this)
 				f.later = &next
@@ -67,6 +47,51 @@ func TestUpgrade(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The last release runs at the lowest level until its own upgrade is finished.
+func TestUpgradeAtTheLowestLevel(t *testing.T) {
+	all, this := releases(t), thisSource(t)
+	last := all[len(all)-1].built(t)
+	founder := all[slices.IndexFunc(all, func(b build) bool { return b.level == fleetlevel.Lowest })].built(t)
+	t.Parallel()
+
+	f := newFleet(t, founder)
+	f.raiseToOwnLevel()
+	for _, h := range f.Hosts {
+		f.install(h, last)
+	}
+	f.checkUpgrade(last, this)
+}
+
+// checkUpgrade furnishes a fleet that runs old, and upgrades it.
+func (f *fleet) checkUpgrade(old, this build) {
+	f.T.Helper()
+	f.furnish()
+	f.deployRestricted()
+	f.deployClient(this)
+	recorded := f.recordBehavior(old)
+	if old.level == levelOfWaves {
+		f.storeIgnoredOverrides()
+	}
+
+	f.Must(f.Registry.Refuse())
+	if old.runsBesideThisSource() {
+		f.upgradeHosts(this, f.Hosts[0])
+		f.checkBehavior(recorded)
+		f.Must(f.Registry.Reopen())
+		f.upgrade(old, this)
+		f.Must(f.Registry.Refuse())
+	} else {
+		f.upgradeInOneGo(this)
+	}
+	f.hold(old, 2)
+	f.checkBehavior(recorded)
+	f.Must(f.Registry.Reopen())
+
+	f.remove(f.Hosts[0], recorded.daemonSets...)
+	f.checkClient()
+	f.raise(old, this)
 }
 
 // raiseToOwnLevel raises a new fleet to the level of its release.
@@ -80,18 +105,30 @@ func (f *fleet) raiseToOwnLevel() {
 // upgradeHosts installs a build on hosts, which changes no object and no container. It returns the processes of the containers.
 func (f *fleet) upgradeHosts(to build, hosts ...*lab.Host) map[string]string {
 	f.T.Helper()
-	before, revisions := f.processes(), f.revisions(hosts[0])
+	before, stored := f.processes(), f.stored()
 	for _, h := range hosts {
 		f.logf("%s gets %s", h.Name, to.name)
 		f.install(h, to)
 	}
+
+	f.checkNothingIsLost(before, stored)
+	return before
+}
+
+// checkNothingIsLost compares the fleet with its processes and objects before an installation.
+func (f *fleet) checkNothingIsLost(processes map[string]string, stored map[string]any) {
+	f.T.Helper()
 	f.apply(f.Hosts[0], added) // which always gets the newer release first
 	f.sameEverywhere()
-	f.unchanged(before)
-	if now := f.revisions(hosts[0]); now != revisions {
-		f.T.Fatalf("the revisions have changed:\n%s\nbefore:\n%s", now, revisions)
+	f.unchanged(processes)
+
+	now := f.stored()
+	maps.DeleteFunc(now, func(name string, _ any) bool {
+		return stored[name] == nil && !strings.HasPrefix(name, "ControllerRevision")
+	})
+	if found := differences("", stored, now); len(found) > 0 {
+		f.T.Fatalf("objects have changed:\n%s", strings.Join(found, "\n"))
 	}
-	return before
 }
 
 // upgrade upgrades the hosts one by one, and one of them goes back and forth. At every step, all works.
@@ -125,11 +162,6 @@ func (f *fleet) upgrade(from, to build) {
 			f.checkClient()
 		}
 	}
-}
-
-func (f *fleet) revisions(h *lab.Host) string {
-	f.T.Helper()
-	return f.Run(h, "", "get", "controllerrevisions", "-o", "name")
 }
 
 // allIsWell asks every host how the fleet is.

@@ -69,7 +69,7 @@ func StartOn(t testing.TB, listener net.Listener, ca *Authority, cache *api.Cach
 	}
 	options := api.Options{
 		Cache: cache, Backend: h.Backend, NodeName: "host-01", Version: "v0.1.0-test",
-		TLSConfig: ca.ServerTLS(t),
+		TLSConfig: ca.ServerTLS(t), Levels: finishedUpgrade{},
 	}
 	for _, c := range configure {
 		c(&options)

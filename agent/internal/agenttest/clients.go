@@ -176,7 +176,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: leases}
 subjects: [{kind: ServiceAccount, namespace: default, name: default}, {kind: ServiceAccount, namespace: default, name: unused}]
 `
 
-// WithLeasePods runs f with doors, then two plain hosts, and a pod on each host. The upgrade is not finished.
+// WithLeasePods runs f with doors, then two plain hosts, and a pod on each host.
 func WithLeasePods(t *testing.T, doors int, verbs string, f func(t *testing.T, f *Fleet)) {
 	WithFleet(t, 0, func(t *testing.T, fleet *Fleet) {
 		for i := range doors + 2 {

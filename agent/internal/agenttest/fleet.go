@@ -74,7 +74,7 @@ func WithFleetAt(t *testing.T, level uint, n int, f func(t *testing.T, f *Fleet)
 		}
 		fleet.Within(time.Minute, "all hosts are ready everywhere", fleet.AllReady)
 		fleet.Within(time.Minute, "all hosts have the fleet's level", func() bool {
-			return fleet.Everywhere(func(h *FleetHost) bool { return h.Loop.Fleet.Level() >= level })
+			return fleet.Everywhere(func(h *FleetHost) bool { return h.Loop.Fleet.StoredLevel() >= min(level, fleetlevel.Known) })
 		})
 		f(t, fleet)
 	})

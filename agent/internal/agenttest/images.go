@@ -71,9 +71,6 @@ func WithTags(t *testing.T, n int, f func(t *testing.T, f *Fleet, tags *runtimet
 		for _, h := range fleet.Hosts {
 			h.Fake.UseTags(tags)
 		}
-		fleet.Within(time.Second, "all know what tags mean", func() bool {
-			return fleet.Everywhere(func(h *FleetHost) bool { return h.Loop.Tags.Digests.IsEnabled() })
-		})
 		f(t, fleet, tags)
 	})
 }

@@ -205,13 +205,6 @@ func ServiceOf(name, spec string) string {
 	return fmt.Sprintf("---\n{apiVersion: v1, kind: Service, metadata: {name: %s}, spec: {ports: [{name: http, port: 80}], %s}}\n", name, spec)
 }
 
-func (h *Host) FinishUpgrade() {
-	h.T.Helper()
-	if _, err := h.Backend().RaiseFleetLevel(h.T.Context(), "tester"); err != nil {
-		h.T.Fatal(err)
-	}
-}
-
 // TryApply is apply for one object. It returns the error.
 func (h *Host) TryApply(text string) error {
 	h.T.Helper()

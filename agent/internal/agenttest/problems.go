@@ -13,14 +13,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -72,24 +70,21 @@ func (h *FleetHost) HostProblems() string {
 	return text.String()
 }
 
-// checkFindings checks that the findings alone give the report, and so do the messages alone, which clients of earlier releases parse.
+// checkFindings checks that the report about peers does not depend on the wording of messages.
 func (h *FleetHost) checkFindings(list []corev1.Node, want *report.Status) {
-	sent := fleetlevel.Level8.EnabledAt(h.Loop.Fleet.Level())
-	var onlyFindings, onlyMessages []corev1.Node
+	var reworded []corev1.Node
 	for _, n := range list {
-		reworded, plain := n.DeepCopy(), n.DeepCopy()
+		n := n.DeepCopy()
 		for i, c := range n.Status.Conditions {
-			if sent && (c.Type == condition.PeerUnreachable.Type || c.Type == condition.PeerCannotJoin.Type) {
-				reworded.Status.Conditions[i].Message = "reworded"
+			if c.Type == condition.PeerUnreachable.Type || c.Type == condition.PeerCannotJoin.Type {
+				n.Status.Conditions[i].Message = "reworded"
 			}
 		}
-		delete(plain.Annotations, finding.Annotation)
-		onlyFindings, onlyMessages = append(onlyFindings, *reworded), append(onlyMessages, *plain)
+		reworded = append(reworded, *n)
 	}
-	for source, list := range map[string][]corev1.Node{"findings": onlyFindings, "messages": onlyMessages} {
-		if got := report.Build(report.Input{Nodes: list}); !reflect.DeepEqual(got.Problems, want.Problems) {
-			h.T.Fatalf("the %s alone give %+v, want %+v", source, got.Problems, want.Problems)
-		}
+
+	if got := report.Build(report.Input{Nodes: reworded}); !reflect.DeepEqual(got.Problems, want.Problems) {
+		h.T.Fatalf("the findings alone give %+v, want %+v", got.Problems, want.Problems)
 	}
 }
 

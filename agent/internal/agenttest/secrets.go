@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 )
@@ -47,7 +46,7 @@ func (f *Fleet) FinishUpgrade() {
 		f.T.Fatal(err)
 	}
 	f.Within(time.Minute, "all know it", func() bool {
-		return f.Everywhere(func(h *FleetHost) bool { return h.Levels().Level == fleetlevel.Known })
+		return f.Everywhere(func(h *FleetHost) bool { return h.Levels().Level == f.Hosts[0].Levels().Level })
 	})
 }
 

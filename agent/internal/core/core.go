@@ -17,6 +17,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -28,7 +29,7 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Env is shared by all managers. OutdatedReason, RemovedReason, Behind, Objects and Node (except its name) belong to the loop's goroutine, as do
+// Env is shared by all managers. OutdatedReason, Hold, RemovedReason, Behind, Objects and Node (except its name) belong to the loop's goroutine, as do
 // Commit, CheckWritable and RetryOnConflict. Any goroutine may use the rest; Do runs a function in the loop.
 type Env struct {
 	Log          *slog.Logger
@@ -51,10 +52,11 @@ type Env struct {
 	PodCIDR      string                // runtime.podCIDR
 	UsesBridge   bool                  // runtime.cniConf is not set
 
-	Node           *nodes.Node // this host's; it is also in hosts.Manager.Nodes
-	KnownLevel     uint        // the highest fleet level that this agent supports
-	OutdatedReason string      // why this agent plans nothing; "" if it supports the fleet level
-	RemovedReason  string      // why this host is not in the fleet, "" when it is
+	Node           *nodes.Node      // this host's; it is also in hosts.Manager.Nodes
+	KnownLevel     uint             // the highest fleet level that this agent supports
+	OutdatedReason string           // why this agent plans nothing; "" if it supports the fleet level
+	Hold           *fleetlevel.Hold // set while this agent waits for the upgrade of other hosts
+	RemovedReason  string           // why this host is not in the fleet, "" when it is
 	// Behind has the keys of the objects whose last version this host has lost. They are not re-signed, and their pods stay as they are.
 	Behind map[string]bool
 }

@@ -15,7 +15,9 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
 
@@ -25,10 +27,19 @@ const AnyKey = ""
 // CheckWritable returns an error if this host may not write an object now.
 func (e *Env) CheckWritable(key string) error {
 	why := cmp.Or(e.RemovedReason, e.OutdatedReason)
+	if why == "" && e.Hold != nil && !canEndHold(key) {
+		why = e.Hold.String()
+	}
 	if _, own := nodes.OfKey(key); !own && why != "" {
 		return &cluster.NotPermittedError{Reason: "this host does not accept writes: " + why}
 	}
 	return fleet.CheckPermitted(cluster.Signer{Node: e.Node.Name, Door: e.Fleet.SelfIsDoor()}, key)
+}
+
+// canEndHold reports whether an object is the fleet level, or the Node of a host, which a user may have to delete.
+func canEndHold(key string) bool {
+	ref, _ := objects.RefOf(key)
+	return key == objects.LevelKey || ref.Kind == manifest.KindNode
 }
 
 // RetryOnConflict retries a write that failed because another host had just changed the object. It reads that change first.

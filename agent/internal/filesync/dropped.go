@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/manifest"
@@ -125,7 +124,7 @@ func (f *Consumer) saveDropped(saved, list []prune.Dropped) error {
 			return err
 		}
 	}
-	f.announceDropped(len(list) > 0 && fleetlevel.Level7.EnabledAt(m.Fleet.Level()))
+	f.announceDropped(len(list) > 0)
 	return nil
 }
 

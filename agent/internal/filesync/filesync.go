@@ -16,7 +16,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/network/services"
 	"github.com/picketd/picket/agent/internal/store/conflicts"
-	"github.com/picketd/picket/agent/internal/store/levels"
 	"github.com/picketd/picket/agent/internal/store/overwritten"
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/manifest"
@@ -34,7 +33,6 @@ type Manager struct {
 	services  *services.Manager
 	conflicts *conflicts.Manager
 	tags      *tags.Manager
-	levels    *levels.Manager
 
 	Claims    Claims
 	Audit     *slog.Logger  // used outside the loop, because its disk may hang
@@ -44,10 +42,10 @@ type Manager struct {
 // New returns a Manager.
 func New(
 	env *core.Env, hosts *hosts.Manager, secrets *secrets.Manager, registry *registry.Manager, services *services.Manager,
-	conflicts *conflicts.Manager, tags *tags.Manager, levels *levels.Manager,
+	conflicts *conflicts.Manager, tags *tags.Manager,
 ) *Manager {
 	return &Manager{
-		Env: env, hosts: hosts, secrets: secrets, registry: registry, services: services, conflicts: conflicts, tags: tags, levels: levels,
+		Env: env, hosts: hosts, secrets: secrets, registry: registry, services: services, conflicts: conflicts, tags: tags,
 		deletions: make(chan struct{}, 1),
 	}
 }
@@ -64,9 +62,6 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 	for _, object := range wanted {
 		ref := manifest.RefOf(object)
 		previous, exists := m.Store.Get(objects.Key(ref))
-		if !exists && m.doorsMaySkip(ref.Kind) {
-			continue
-		}
 		if previous.Withheld {
 			if m.CheckWritable(core.AnyKey) != nil {
 				continue // this host does not need it, and could not write it
@@ -113,7 +108,6 @@ func (m *Manager) WriteFile(path string, last state.AppliedFile, wanted []manife
 	for _, object := range changed {
 		written = append(written, manifest.RefOf(object))
 	}
-	m.levels.WarnIfUnprotected(path, written)
 	m.warnAboutOverrides(path, replacements)
 	older = state.Contents{}
 	for _, object := range wanted {

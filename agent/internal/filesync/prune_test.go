@@ -196,13 +196,6 @@ func TestPruneIsBlocked(t *testing.T) {
 
 		b.Kill()
 		expectBlocked(prune.DoorUnreachable)
-		current := b.PeerHandler
-		b.PeerHandler = func(a *wiring.Agent) http.Handler { return a.Fleet.Replication } // the routes of earlier releases
-		b.Boot()
-		f.Within(time.Minute, "both doors are ready", f.AllReady)
-		expectBlocked(prune.DoorOutdated)
-		b.Kill()
-		b.PeerHandler = current
 		b.Boot()
 		f.Within(time.Minute, "both doors are ready", f.AllReady)
 		expectBlocked(prune.DirectoryChanging) // it has not read its directory yet
@@ -236,20 +229,6 @@ func TestPruneWorksRightAfterADoorHasReturned(t *testing.T) {
 			t.Fatal("the second door has deleted it too, so the doors do not differ")
 		}
 		expect(first, prune.Request{DryRun: true}, "old")
-	})
-}
-
-func TestPruneNeedsLevel7(t *testing.T) {
-	agenttest.WithFleet(t, 0, func(_ *testing.T, fleet *agenttest.Fleet) {
-		f := &gitFleet{Fleet: fleet}
-		h := f.addGitHost(true)
-		f.doors = []*agenttest.GitHost{h}
-		f.put("a.yaml", configMapOf("a")+configMapOf("b"))
-		f.put("a.yaml", configMapOf("a"))
-		expect(h, prune.Request{}, "b !FleetLevel")
-		_, err := h.RaiseLevel()
-		h.Must(err)
-		expect(h, prune.Request{}, "b")
 	})
 }
 

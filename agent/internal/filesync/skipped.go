@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
@@ -22,15 +21,13 @@ var skippedKinds = []string{
 }
 
 // addSkipped creates the objects that an earlier release skipped when it applied a file. It does not apply the whole file again, because
-// that could undo later changes and restart pods. The next scan of the directory retries after a failure. Address ranges wait until the
-// upgrade is finished.
+// that could undo later changes and restart pods. The next scan of the directory retries after a failure.
 func (f *Consumer) addSkipped(path string, record state.AppliedFile, all []manifest.Object) {
 	m := f.manager
 	skipped := slices.DeleteFunc(slices.Clone(all), func(o manifest.Object) bool {
 		ref := manifest.RefOf(o)
 		_, applied := record.Older[objects.Key(ref)]
-		isRange := ref.Kind == manifest.KindServiceCIDR || ref.Kind == clustercidr.Kind
-		return applied || !slices.Contains(skippedKinds, ref.Kind) || (isRange && !fleetlevel.Level7.EnabledAt(m.Fleet.Level()))
+		return applied || !slices.Contains(skippedKinds, ref.Kind)
 	})
 	if len(skipped) == 0 {
 		return
@@ -58,11 +55,6 @@ func (f *Consumer) addSkipped(path string, record state.AppliedFile, all []manif
 	if err != nil {
 		m.ReportFailure(reasons.InvalidManifest, fmt.Errorf("cannot create the objects of %s that an earlier release skipped: %w", path, err))
 	}
-}
-
-// doorsMaySkip reports whether this is a plain host whose doors may be of a release that skips a kind. It must not wait for such an object.
-func (m *Manager) doorsMaySkip(kind string) bool {
-	return slices.Contains(skippedKinds, kind) && !m.Fleet.SelfIsDoor() && !fleetlevel.Level7.EnabledAt(m.Fleet.Level())
 }
 
 // isStored reports whether the fleet has an object, or has deleted it.

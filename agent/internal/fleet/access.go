@@ -58,21 +58,22 @@ func withdrawsAccess(o cluster.Object) bool {
 	return err == nil && ref.Kind == manifest.KindNode
 }
 
-// IsProtected reports whether the fleet refuses data that was signed with a withdrawn certificate.
-func (f *Connection) IsProtected() bool { return fleetlevel.Level6.EnabledAt(f.Level()) }
+// Level returns the fleet level that is in effect, which decides about features. It is safe for concurrent use.
+func (f *Connection) Level() uint { return max(f.StoredLevel(), fleetlevel.Lowest) }
 
-// Level returns the fleet level, the argument of fleetlevel.Features.EnabledAt. It is safe for concurrent use.
-func (f *Connection) Level() uint { return uint(f.level.Load()) }
+// StoredLevel returns the level that a door has stored; 0 if this host has none. It is safe for concurrent use.
+func (f *Connection) StoredLevel() uint { return uint(f.level.Load()) }
 
-// RaiseLevel applies a stored fleet level, unless a higher level is in effect. Only the loop calls it after Open.
-func (f *Connection) RaiseLevel(level uint) { f.level.Store(uint32(max(f.Level(), level))) }
+// RaiseLevel applies a stored fleet level, unless a higher level is stored. Only the loop calls it after Open.
+func (f *Connection) RaiseLevel(level uint) { f.level.Store(uint32(max(f.StoredLevel(), level))) }
 
-// RefuseSigner returns why objects that a host has signed with a certificate are refused, for cluster.Seal. All hosts must agree about
-// that, so it depends on the fleet level.
+// GuardsLabels returns the value of nodes.Node.Guarded. It follows the stored level, because the write that raises a fleet from the first
+// release also stores the restricted labels of its hosts.
+func (f *Connection) GuardsLabels() bool { return f.StoredLevel() >= fleetlevel.Guarded }
+
+// RefuseSigner returns why objects that a host has signed with a certificate are refused, for cluster.Seal.
 func (f *Connection) RefuseSigner(by cluster.Signer) error {
 	switch {
-	case !f.IsProtected():
-		return nil
 	case f.Roster.Replaced(by.Node, time.Unix(by.Issued, 0)):
 		return fmt.Errorf("it was signed by %s with a certificate that has since been replaced", by.Node)
 	case time.Since(time.Unix(by.Expires, 0)) > ExpiredFor:
@@ -83,7 +84,7 @@ func (f *Connection) RefuseSigner(by cluster.Signer) error {
 
 // refuseNotices returns why the notices of a door about other hosts are refused, for cluster.Roster.
 func (f *Connection) refuseNotices(by cluster.Signer) error {
-	if f.IsProtected() && f.Roster.Refused(by.Node, time.Unix(by.Issued, 0)) {
+	if f.Roster.Refused(by.Node, time.Unix(by.Issued, 0)) {
 		return fmt.Errorf("%s was deleted", by.Node)
 	}
 	return f.RefuseSigner(by)

@@ -2,16 +2,13 @@ package fleet
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
@@ -36,45 +33,22 @@ func (c Confirmations) ConfirmRevocation(ctx context.Context, r api.Revocation) 
 // ConfirmDeletion asks the doors. It asks plain hosts only if the deleted host is a door: a plain host can get little from them.
 func (c Confirmations) ConfirmDeletion(ctx context.Context, node string) []metav1.StatusCause {
 	hosts := c.listConfirmers(c.Fleet.IsDoor(node))
-	var first []cluster.Confirmation // the first release has no request that shows its roster
-	hosts = slices.DeleteFunc(hosts, func(h cluster.Confirmer) bool {
-		if level, known := c.levelOf(h.Node); !known || !fleetlevel.HostBelow6(level) {
-			return false
-		}
-		first = append(first, cluster.Confirmation{Node: h.Node, Err: errCannotConfirm})
-		return true
-	})
-	return c.statusCauses("the deletion of "+node, append(c.Fleet.Replication.ConfirmDeletion(ctx, node, hosts), first...))
+	return c.statusCauses("the deletion of "+node, c.Fleet.Replication.ConfirmDeletion(ctx, node, hosts))
 }
 
-var errCannotConfirm = errors.New("its picketd is too old to confirm")
-
 // listConfirmers returns the doors of the fleet, followed by the plain hosts if plain is set.
-func (c Confirmations) listConfirmers(plain bool) []cluster.Confirmer {
-	var doors, others []cluster.Confirmer
+func (c Confirmations) listConfirmers(plain bool) []string {
+	var doors, others []string
 	for _, s := range c.Fleet.Roster.All() {
-		door := c.Fleet.IsDoor(s.Node)
-		if s.State >= cluster.RosterLeft || (!door && !plain) {
-			continue
-		}
-		level, known := c.levelOf(s.Node)
-		if h := (cluster.Confirmer{Node: s.Node, Older: known && fleetlevel.HostBelow7(level)}); door {
-			doors = append(doors, h)
-		} else {
-			others = append(others, h)
+		switch {
+		case s.State >= cluster.RosterLeft:
+		case c.Fleet.IsDoor(s.Node):
+			doors = append(doors, s.Node)
+		case plain:
+			others = append(others, s.Node)
 		}
 	}
 	return append(doors, others...)
-}
-
-// levelOf returns the highest fleet level that a host's release knows; false if the host has not reported it.
-func (c Confirmations) levelOf(node string) (uint, bool) {
-	var report nodes.Report
-	o, ok := c.Fleet.Store.Get(nodes.Key(node))
-	if !ok || json.Unmarshal(o.Body, &report) != nil {
-		return 0, false
-	}
-	return report.Level, true
 }
 
 // statusCauses turns the hosts' responses into warnings for the user. change describes the change that they were asked to confirm.
@@ -119,10 +93,7 @@ func (c Confirmations) unconfirmedMessage(change string, a cluster.Confirmation)
 	}
 	next := "if the host is down, it receives the change before it serves requests again. If it is running, restore its network or stop picketd " +
 		"there. If it is permanently gone, run picket delete node " + a.Node
-	switch {
-	case errors.Is(a.Err, errCannotConfirm):
-		next = "check with picket get nodes on " + a.Node
-	case errors.Is(a.Err, cluster.ErrNotInEffect):
+	if errors.Is(a.Err, cluster.ErrNotInEffect) {
 		next = "run picket status on " + a.Node + " and check its disk space, or stop picketd there"
 	}
 	return fmt.Sprintf("%s %s has not confirmed %s and may still accept the certificate (%s): %s", role, a.Node, change, nodes.Shorten(a.Err.Error()), next)

@@ -6,7 +6,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
@@ -20,9 +19,6 @@ const noticeDelay = time.Hour
 // forgotten, or whose name another host has taken.
 // Doors store the Node of an ephemeral host with nodes.LabelEphemeral: any other Node may be meant for a host that has not joined yet.
 func isOfForgottenHost(f *Connection, o cluster.Object) bool {
-	if !fleetlevel.Level7.EnabledAt(f.Level()) {
-		return false
-	}
 	if name, ok := nodes.OfKey(o.Key); ok {
 		return name != f.Settings.Node && f.Roster.IsRetired(name, o.Credential)
 	}

@@ -18,7 +18,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -98,7 +97,7 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 	if o, ok := f.Store.Get(objects.LevelKey); ok {
 		f.RaiseLevel(objects.LevelOf(o))
 	}
-	if err := f.Roster.EnableEphemeral(func() bool { return fleetlevel.Level7.EnabledAt(f.Level()) }); err != nil {
+	if err := f.Roster.ForgetExpired(); err != nil {
 		log.Error("cannot remove expired ephemeral hosts", "error", err) // the membership tries again
 	}
 	f.Store.SealWith(&cluster.Seal{Fleet: s.Name, Auth: f.auth, Permit: CheckPermitted, Revoked: func(node string, issued int64) bool {
@@ -123,7 +122,6 @@ func Open(s Settings, log *slog.Logger, db *bbolt.DB, identity func() *pki.Ident
 		return nil, err
 	}
 	f.releaseWithdrawals = f.Statuses.HoldWithdrawals()
-	f.Statuses.SignTogether(func() bool { return fleetlevel.Level6.EnabledAt(f.Level()) })
 	return f, nil
 }
 
@@ -223,15 +221,6 @@ func (f *Connection) Standings() (version uint64, list []cluster.Standing) {
 		list = []cluster.Standing{{Node: f.Settings.Node, Entry: 1}}
 	}
 	return version, list
-}
-
-// Ping pings a host, and reports whether it answers.
-func (f *Connection) Ping(node string) bool {
-	if f.Membership == nil {
-		return false
-	}
-	_, err := f.Membership.Ping(node)
-	return err == nil
 }
 
 // BumpEntry gives this host an entry in the roster that is higher than all known ones.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -129,8 +128,7 @@ func (g Grants) anyDaemon(node, namespace string, names func(annotations map[str
 		current := &ds.Spec.Template
 		set := overrides.Of(current)
 		matched := set.Match(nodeLabels)
-		// Hosts of earlier releases ignore overrides, which their doors may have stored.
-		if placed && (named(current, matched) || (matched > 0 && !fleetlevel.Level7.EnabledAt(g.Fleet.Level()) && named(current, 0))) {
+		if placed && named(current, matched) {
 			return true
 		}
 		// The labels may have changed since the pod was created, but a host gets nothing by its status that it could not get by its labels.

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
@@ -29,7 +30,7 @@ type grantCase struct {
 	pod  *corev1.Pod
 }
 
-func newGrantCase(t *testing.T, level uint) *grantCase {
+func newGrantCase(t *testing.T) *grantCase {
 	g := &grantCase{t: t, pod: podWithLogin()}
 	authority, err := pki.NewAuthority("fleet", time.Now())
 	g.must(err)
@@ -45,7 +46,7 @@ func newGrantCase(t *testing.T, level uint) *grantCase {
 		t.Cleanup(func() { db.Close() })
 		f, err := Open(Settings{Node: node, Name: "fleet"}, slog.New(slog.DiscardHandler), db, func() *pki.Identity { return id }, time.Now)
 		g.must(err)
-		f.RaiseLevel(level)
+		f.RaiseLevel(fleetlevel.Known)
 		return f
 	}
 	var version uint64
@@ -125,39 +126,35 @@ func TestGrants(t *testing.T) {
 	otherPod := func(g *grantCase) { g.pod.Name, g.pod.UID = "other", "other" }
 	for _, c := range []struct {
 		name  string
-		level uint
 		steps steps
 		want  string
 	}{
-		{"DaemonSet", 8, steps{daemonSet}, "default/login app account"},
-		{"DaemonSet of other hosts", 8, steps{unplaced, daemonSet}, ""},
-		{"DaemonSet without image sharing", 8, steps{registryOnly, daemonSet}, "default/login account"},
-		{"bare pod", 8, steps{vouch}, "default/login app"},
-		{"bare pod at level 7", 7, steps{vouch}, "default/login app"},
-		{"bare pod on a door", 8, steps{onDoor}, "default/login app"},
-		{"bare pod without Secrets", 8, steps{noSecret, vouch}, "app"},
-		{"bare pod without Secrets at level 7", 7, steps{noSecret, vouch}, ""},
-		{"bare pod without image sharing", 8, steps{registryOnly, vouch}, "default/login"},
-		{"bare pod without a voucher", 8, steps{}, ""},
-		{"bare pod signed by its host", 8, steps{selfVouch}, ""},
-		{"bare pod of another host", 8, steps{vouchElsewhere}, ""},
-		{"bare pod with another Secret", 8, steps{vouch, otherSecret}, "app"},
-		{"bare pod with another image", 8, steps{vouch, otherImage}, "default/login"},
-		{"bare pod with another name", 8, steps{vouch, otherPod}, ""},
-		{"bare pod in another namespace", 8, steps{vouch, otherNamespace}, ""},
-		{"debug container", 8, steps{debug, vouch}, "default/login app"},
-		{"debug container at level 7", 7, steps{debug, vouch}, ""},
-		{"debug container on a door", 8, steps{debug, noSecret, onDoor}, "app"},
-		{"debug container with its pod's voucher", 8, steps{vouch, debug}, ""},
-		{"debug container signed by its host", 8, steps{debug, selfVouch}, ""},
-		{"debug container of another host", 8, steps{debug, vouchElsewhere}, ""},
-		{"debug container with another Secret", 8, steps{debug, vouch, otherSecret}, ""},
-		{"debug container with another image", 8, steps{debug, vouch, otherImage}, ""},
-		{"debug container in another pod", 8, steps{debug, vouch, otherPod}, ""},
-		{"debug container in another namespace", 8, steps{debug, vouch, otherNamespace}, ""},
+		{"DaemonSet", steps{daemonSet}, "default/login app account"},
+		{"DaemonSet of other hosts", steps{unplaced, daemonSet}, ""},
+		{"DaemonSet without image sharing", steps{registryOnly, daemonSet}, "default/login account"},
+		{"bare pod", steps{vouch}, "default/login app"},
+		{"bare pod on a door", steps{onDoor}, "default/login app"},
+		{"bare pod without Secrets", steps{noSecret, vouch}, "app"},
+		{"bare pod without image sharing", steps{registryOnly, vouch}, "default/login"},
+		{"bare pod without a voucher", steps{}, ""},
+		{"bare pod signed by its host", steps{selfVouch}, ""},
+		{"bare pod of another host", steps{vouchElsewhere}, ""},
+		{"bare pod with another Secret", steps{vouch, otherSecret}, "app"},
+		{"bare pod with another image", steps{vouch, otherImage}, "default/login"},
+		{"bare pod with another name", steps{vouch, otherPod}, ""},
+		{"bare pod in another namespace", steps{vouch, otherNamespace}, ""},
+		{"debug container", steps{debug, vouch}, "default/login app"},
+		{"debug container on a door", steps{debug, noSecret, onDoor}, "app"},
+		{"debug container with its pod's voucher", steps{vouch, debug}, ""},
+		{"debug container signed by its host", steps{debug, selfVouch}, ""},
+		{"debug container of another host", steps{debug, vouchElsewhere}, ""},
+		{"debug container with another Secret", steps{debug, vouch, otherSecret}, ""},
+		{"debug container with another image", steps{debug, vouch, otherImage}, ""},
+		{"debug container in another pod", steps{debug, vouch, otherPod}, ""},
+		{"debug container in another namespace", steps{debug, vouch, otherNamespace}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			g := newGrantCase(t, c.level)
+			g := newGrantCase(t)
 			for _, step := range c.steps {
 				step(g)
 			}

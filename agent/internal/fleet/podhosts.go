@@ -15,7 +15,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -34,12 +33,6 @@ const (
 
 // PodHosts implements api.PodHosts. It does not use the loop, so any goroutine may call it.
 type PodHosts struct{ Fleet *Connection }
-
-// IsOutdated reports whether a host runs an earlier release.
-func (h PodHosts) IsOutdated(node string) bool {
-	level, known := Confirmations(h).levelOf(node)
-	return known && fleetlevel.HostBelow7(level)
-}
 
 // StatusOf returns the status that a host reports for a DaemonSet; zero if there is none, or if it is unreadable.
 func (h PodHosts) StatusOf(node string, ds *appsv1.DaemonSet) (status daemonset.Status) {

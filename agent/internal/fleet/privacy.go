@@ -10,8 +10,8 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// From fleetlevel.Level6 on, a plain host has the contents of only those ConfigMaps and Secrets that its pods reference. Package cluster
-// withholds the contents (cluster.Privacy); this file gives it the rules, and the set of contents that this host needs.
+// A plain host has the contents of only those ConfigMaps and Secrets that its pods reference. Package cluster withholds the
+// contents (cluster.Privacy); this file gives it the rules, and the set of contents that this host needs.
 
 // Need is how a host needs the content of a ConfigMap or Secret.
 type Need int
@@ -27,7 +27,7 @@ func (f *Connection) privacyRules() cluster.Privacy {
 	return cluster.Privacy{
 		Private: func(key string) bool {
 			kind, _, _ := strings.Cut(key, "/")
-			return (objects.ConfigKinds[kind] || key == objects.HashKey || objects.IsSnapshotKey(key)) && f.IsProtected()
+			return objects.ConfigKinds[kind] || key == objects.HashKey || objects.IsSnapshotKey(key)
 		},
 		Door:   f.SelfIsDoor,
 		Needs:  f.IsNeeded,
@@ -54,7 +54,7 @@ func (f *Connection) isDenied(key string) bool {
 
 // PartialWarning implements api.Options.Partial.
 func (f *Connection) PartialWarning(resource schema.GroupResource) string {
-	if f.SelfIsDoor() || !f.IsProtected() || (resource != objects.ResourceConfigMaps && resource != objects.ResourceSecrets) {
+	if f.SelfIsDoor() || (resource != objects.ResourceConfigMaps && resource != objects.ResourceSecrets) {
 		return ""
 	}
 	return fmt.Sprintf("%s is a plain host and has only the %s that its pods use; to list all, run the command on a door", f.Settings.Node, resource.Resource)

@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -36,19 +35,19 @@ func (f *Connection) Vouch(node string, p *corev1.Pod) error {
 	}
 	delete(p.Annotations, annotationVoucher)
 	delete(p.Annotations, annotationImageVoucher)
-	if f.IsProtected() && len(manifest.PodRefs(p.Namespace, &p.Spec)) > 0 {
+	if len(manifest.PodRefs(p.Namespace, &p.Spec)) > 0 {
 		if err := f.addVoucher(p, annotationVoucher, "", f.voucherMessage(node, p)); err != nil {
 			return err
 		}
 	}
-	if !f.hasAllVouchers() || f.IsDoor(node) || manifest.OnlyFromRegistry(p.Annotations) {
+	if f.IsDoor(node) || manifest.OnlyFromRegistry(p.Annotations) {
 		return nil
 	}
 	return f.addVoucher(p, annotationImageVoucher, "", f.imageMessage(node, p))
 }
 
 func (f *Connection) vouchForDebug(node string, p *corev1.Pod) error {
-	if !f.hasAllVouchers() || f.IsDoor(node) {
+	if f.IsDoor(node) {
 		return nil
 	}
 	for _, c := range p.Spec.EphemeralContainers {
@@ -61,9 +60,6 @@ func (f *Connection) vouchForDebug(node string, p *corev1.Pod) error {
 	}
 	return nil
 }
-
-// hasAllVouchers reports whether doors also vouch for images and debug containers.
-func (f *Connection) hasAllVouchers() bool { return fleetlevel.Level8.EnabledAt(f.Level()) }
 
 // addVoucher signs a message, and sets an annotation to prefix and the voucher.
 func (f *Connection) addVoucher(p *corev1.Pod, key, prefix string, message []byte) error {
@@ -117,7 +113,7 @@ func (f *Connection) hasContentVoucher(node string, p *corev1.Pod) bool {
 
 // hasImageVoucher is hasContentVoucher for images.
 func (f *Connection) hasImageVoucher(node string, p *corev1.Pod) bool {
-	return f.isVoucherFor(p.Annotations[annotationImageVoucher], f.imageMessage(node, p)) || (!f.hasAllVouchers() && f.hasContentVoucher(node, p))
+	return f.isVoucherFor(p.Annotations[annotationImageVoucher], f.imageMessage(node, p))
 }
 
 // HasDebugVoucher reports whether a door has sent a debug container to a host, for a pod in the namespace, which may be NamespaceAll.

@@ -356,7 +356,7 @@ func TestRemotePodGetsAVoucherUnlessDryRunAndEachWarningOnce(t *testing.T) {
 	})
 }
 
-func TestRuntimeClassThroughAnotherDoorAndOnAnOlderHost(t *testing.T) {
+func TestRuntimeClassThroughAnotherDoor(t *testing.T) {
 	agenttest.WithClients(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, two, p := f.Hosts[0], f.Hosts[1], unplacedPod("first")
 		classes, created := f.Client(two, pki.Admin).NodeV1().RuntimeClasses(), make(chan error, 1)
@@ -367,13 +367,6 @@ func TestRuntimeClassThroughAnotherDoorAndOnAnOlderHost(t *testing.T) {
 		p.Spec.NodeName, p.Spec.RuntimeClassName = "host-02", new("gpu")
 		mustCreatePod(f, podClient(f, one), p)
 		f.Must(<-created)
-
-		f.Must(two.Do(func() error { two.Loop.Node.Report.Level = 6; two.Loop.Hosts.SaveReport(); return nil }))
-		f.Within(time.Minute, "host-02 is outdated", func() bool { return fleet.PodHosts{Fleet: one.Loop.Fleet}.IsOutdated("host-02") })
-		p.Name = "second"
-		if _, err := podClient(f, one).Create(t.Context(), p, metav1.CreateOptions{}); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "host-02 runs an earlier release") {
-			t.Errorf("got %v", err)
-		}
 	})
 }
 

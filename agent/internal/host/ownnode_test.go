@@ -282,12 +282,3 @@ func TestRefusedWritesOfPods(t *testing.T) {
 		}
 	})
 }
-
-func TestPodsWriteTheirNodeFromLevel7(t *testing.T) {
-	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		change := &api.NodeChange{Annotations: map[string]string{"a": "b"}}
-		if _, err := h.Write(api.Write{Resource: nodes.Resource, Name: "host-01", Pod: &corev1.Pod{}, NodeChange: change}); !apierrors.IsForbidden(err) {
-			t.Errorf("at level %d: %v", h.Loop.Fleet.Level(), err)
-		}
-	})
-}

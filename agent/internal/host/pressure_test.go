@@ -109,7 +109,7 @@ func TestFleetHearsOfPressure(t *testing.T) {
 				t.Errorf("%+v", c)
 			}
 		}
-		if len(n.Status.Conditions) != 4 || len(n.Spec.Taints) != 0 {
+		if len(n.Status.Conditions) != 4 || len(n.Spec.Taints) != 1 || n.Spec.Taints[0].Key != corev1.TaintNodeUnreachable {
 			t.Errorf("%d conditions, taints %v", len(n.Status.Conditions), n.Spec.Taints)
 		}
 	})

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,7 +17,6 @@ import (
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/wiring"
-	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 const (
@@ -42,7 +42,7 @@ func containerOf(h *agenttest.Host, name string) string {
 	h.T.Helper()
 	for _, c := range h.Running() {
 		if c.Name == name {
-			return runtimetest.ShortID(c.ID)
+			return fmt.Sprint(c.Name, "-", c.Attempt)
 		}
 	}
 	h.T.Fatalf("no container %s is running", name)

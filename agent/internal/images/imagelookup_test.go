@@ -13,9 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/images/tags"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -281,50 +279,28 @@ func TestImportOutlastsItsDoor(t *testing.T) {
 	})
 }
 
-// Without a door's decision a fallback would be neither shown nor retried, so the old pod stays.
+// Without a door's decision a fallback would be neither shown nor retried, so the host waits.
 func TestHostDoesNotFallBackByItself(t *testing.T) {
-	check := func(t *testing.T, h *agenttest.FleetHost, tags *runtimetest.Tags, update func()) {
-		before, second := h.Running()[0].ID, tags.Move(agenttest.Latest, "2")
+	agenttest.WithTags(t, 1, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
+		door, plain := f.Hosts[0], f.Add("a-plain", false)
+		plain.Fake.UseTags(tags)
+		f.Within(time.Minute, "all are ready", f.AllReady)
+		start(f, agenttest.Latest)
+		door.Fake.SetHang("resolve busybox", true)
 		tags.SetAway(true)
-		update()
-		time.Sleep(5 * time.Minute)
-		if list := h.Running(); len(list) != 1 || list[0].ID != before || h.RolledOut() || !strings.Contains(h.Own().Reason, "connection refused") {
-			t.Errorf("%d containers run, and the host reports %q; want the old one, and the registry's error", len(list), h.Own().Reason)
+		put(door, agenttest.Restarted(agenttest.Latest, "1"))
+		time.Sleep(time.Second)
+		door.Kill()
+		if err := plain.Delete(pods.Resource, "default", plain.OwnPod().Name); err != nil {
+			t.Fatal(err)
 		}
+		time.Sleep(5 * time.Minute)
+		if len(plain.Running()) != 0 {
+			t.Error("the new revision runs on a local copy")
+		}
+		second := tags.Move(agenttest.Latest, "2")
 		tags.SetAway(false)
-		h.Fleet.Within(6*time.Minute, "the new image runs", func() bool { return h.RunsDigest(second) })
-	}
-	t.Run("beside a release without digests", func(t *testing.T) {
-		agenttest.WithTags(t, 2, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
-			f.Hosts[1].Becomes(0)
-			f.Within(time.Minute, "it is known", func() bool { return !f.Hosts[0].Loop.Tags.Digests.IsEnabled() })
-			put(f.Hosts[0], agenttest.WebOf(agenttest.Latest, ""))
-			f.AllRun(runtimetest.Digest(agenttest.Latest, ""))
-			check(t, f.Hosts[0], tags, func() { put(f.Hosts[0], agenttest.Restarted(agenttest.Latest, "1")) })
-		})
-	})
-	t.Run("the only door dies", func(t *testing.T) {
-		agenttest.WithTags(t, 1, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
-			door, plain := f.Hosts[0], f.Add("a-plain", false)
-			plain.Fake.UseTags(tags)
-			f.Within(time.Minute, "all are ready", f.AllReady)
-			start(f, agenttest.Latest)
-			door.Fake.SetHang("resolve busybox", true)
-			tags.SetAway(true)
-			put(door, agenttest.Restarted(agenttest.Latest, "1"))
-			time.Sleep(time.Second)
-			door.Kill()
-			if err := plain.Delete(pods.Resource, "default", plain.OwnPod().Name); err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(5 * time.Minute)
-			if len(plain.Running()) != 0 {
-				t.Error("the new revision runs on a local copy")
-			}
-			second := tags.Move(agenttest.Latest, "2")
-			tags.SetAway(false)
-			f.Within(6*time.Minute, "the new image runs", func() bool { return plain.RunsDigest(second) })
-		})
+		f.Within(6*time.Minute, "the new image runs", func() bool { return plain.RunsDigest(second) })
 	})
 }
 
@@ -396,31 +372,6 @@ func TestFirstHostAsksAtOnce(t *testing.T) {
 		h.Boot()
 		h.Apply(agenttest.WebOf(agenttest.Latest, ""))
 		completes(f, time.Second, runtimetest.Digest(agenttest.Latest, ""))
-	})
-}
-
-// A door of level 6 stores its fallback as the final digest. A newer door that has seen the lookup fail does not rely on it.
-func TestFallbackOfAnOlderDoor(t *testing.T) {
-	agenttest.WithTags(t, 2, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
-		old := f.Hosts[1]
-		old.Becomes(uint(fleetlevel.Level6))
-		f.Within(time.Minute, "all are ready", f.AllReady)
-		first, second := start(f, agenttest.Latest), tags.Move(agenttest.Latest, "2")
-		tags.SetRefusal(http.StatusUnauthorized, 0)
-		put(f.Hosts[0], agenttest.Restarted(agenttest.Latest, "1"))
-		time.Sleep(time.Minute)
-		if err := old.Do(func() error {
-			d := old.Loop.Specs.Entries[agenttest.Web]
-			guess := objects.Images{}.With(specs.CurrentRevision(d.Revisions), map[string]string{agenttest.Latest: first})
-			old.Loop.Tags.WriteImages(agenttest.Web, uint64(d.Object.Generation), guess, "picketd")
-			return nil
-		}); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(6 * time.Minute)
-		reports(f, "FallbackImage", "answered 401")
-		tags.SetRefusal(0, 0)
-		completes(f, 11*time.Minute, second)
 	})
 }
 

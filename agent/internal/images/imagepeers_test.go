@@ -107,7 +107,7 @@ func TestImageHosts(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		f.Hosts[1].Becomes(0)
+		f.Hosts[1].Kill()
 		f.Hosts[2].Kill()
 		f.Within(time.Minute, "nobody is left", func() bool { return len(of("busybox").Others) == 0 })
 	})

@@ -315,47 +315,6 @@ func TestImagesOutliveTheirWriter(t *testing.T) {
 	})
 }
 
-// Beside a host that does not know it nothing is stored, and every host asks as before. When that host is upgraded, nothing starts anew, and what
-// runs is what the tag means.
-func TestTagsBesideAnOldPicketd(t *testing.T) {
-	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
-		tags := &runtimetest.Tags{}
-		for _, h := range f.Hosts {
-			h.Fake.UseTags(tags)
-		}
-		old := f.Hosts[2]
-		old.Becomes(0)
-		old.Fake.UseTags(tags)
-		f.Within(time.Minute, "it is known", func() bool {
-			return !f.Hosts[0].Loop.Tags.Digests.IsEnabled() && !f.Hosts[1].Loop.Tags.Digests.IsEnabled()
-		})
-		put(f.Hosts[0], agenttest.WebOf(agenttest.Latest, ""))
-		f.AllRun(runtimetest.Digest(agenttest.Latest, ""))
-		if n := tags.Asked(agenttest.Latest); n < 3 {
-			t.Errorf("the registry was asked %d times", n)
-		}
-		if _, ok := f.Hosts[0].Loop.Store.Get(objects.ImagesKey(agenttest.Web)); ok {
-			t.Error("it was stored")
-		}
-		pods := map[string]bool{}
-		for _, h := range f.Hosts {
-			pods[h.OwnPod().Name] = true
-		}
-		tags.Move(agenttest.Latest, "2")
-		old.Becomes(fleetlevel.Known)
-		f.Within(time.Minute, "it is stored", func() bool {
-			return f.Everywhere(func(h *agenttest.FleetHost) bool {
-				return h.Loop.Tags.Digests.Get(agenttest.Web).Latest(agenttest.Latest) == runtimetest.Digest(agenttest.Latest, "")
-			})
-		})
-		for _, h := range f.Hosts {
-			if !pods[h.OwnPod().Name] || !h.RunsDigest(runtimetest.Digest(agenttest.Latest, "")) {
-				t.Errorf("%s has another pod", h.Config.Node.Name)
-			}
-		}
-	})
-}
-
 // What was stored of a DaemonSet that was deleted does not count for the next one of the name, and goes.
 func TestImagesOfADeletedDaemonSet(t *testing.T) {
 	agenttest.WithTags(t, 2, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
@@ -409,4 +368,32 @@ func TestTagsOfATemplate(t *testing.T) {
 	if len(got) != len(want) {
 		t.Errorf("%v", got)
 	}
+}
+
+// An early release has stored no digests. No container restarts, and the tag means what the hosts run.
+func TestRevisionStoredWithoutDigests(t *testing.T) {
+	agenttest.WithTags(t, 2, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
+		one := f.Hosts[0]
+		running := start(f, agenttest.Latest)
+		containers := f.ContainerIDs()
+		tags.Move(agenttest.Latest, "2")
+
+		f.Must(one.Do(func() error {
+			one.Loop.Tags.WriteImages(agenttest.Web, 1, objects.Images{}, "tester")
+			return nil
+		}))
+		one.After(time.Second)
+		for _, h := range f.Hosts {
+			h.Becomes(fleetlevel.Known)
+		}
+
+		f.Within(time.Minute, "the digest is stored", func() bool {
+			return f.Everywhere(func(h *agenttest.FleetHost) bool {
+				return h.Loop.Tags.Digests.Get(agenttest.Web).Latest(agenttest.Latest) == running
+			})
+		})
+		if one.After(time.Minute); !slices.Equal(f.ContainerIDs(), containers) {
+			t.Errorf("the containers %q were replaced by %q", containers, f.ContainerIDs())
+		}
+	})
 }

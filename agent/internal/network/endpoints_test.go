@@ -49,7 +49,6 @@ func TestEndpointsFollowTheFleet(t *testing.T) {
 func TestAHostReportsOmittedEndpoints(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		h := f.Hosts[0]
-		h.FinishUpgrade()
 		h.Apply(serviceRange("services", "10.96.0.0/16"))
 		h.Apply(strings.Replace(agenttest.WebOf("busybox", ""), "hostNetwork: true", "", 1))
 		h.Apply(agenttest.ServiceOf("headless", "selector: {app: web}, clusterIP: None") + agenttest.ServiceOf("local", "selector: {app: web}, internalTrafficPolicy: Local") +

@@ -1,13 +1,11 @@
 package network
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -19,11 +17,9 @@ import (
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/network/podranges"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
@@ -87,8 +83,6 @@ func TestAdminSetsPodRanges(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, plain := f.Hosts[0], f.Add("plain", false)
 		f.Within(time.Minute, "all are ready", f.AllReady)
-		agenttest.ExpectErrorText(t, setPodRange(one, "plain", "10.244.1.0/24"), "picket finish-upgrade")
-		agenttest.ExpectErrorText(t, createClusterCIDR(one, "pods", "ipv4: 10.244.0.0/16"), "picket finish-upgrade")
 		agenttest.ExpectErrorText(t, setPodRange(one, "plain", "10.244.1.0/24"), "")
 		expectRanges(f, 1, time.Minute)
 		if spec := plain.OwnNode().Spec; spec.PodCIDR != "10.244.1.0/24" {
@@ -337,23 +331,5 @@ func TestLostPodRangesAreReplacedLater(t *testing.T) {
 		one.Apply(clusterCIDR("pods", `ipv4: 10.245.0.0/28, ipv6: "fd00::/120"`))
 		f.Within(time.Minute, "the lost range is replaced", func() bool { return two.PodRanges()["host-02"] == "10.245.0.0/28,fd00::/124" })
 		expectRangeProblem(f, "host-02", "")
-	})
-}
-
-func TestSkippedPodRangesWaitForTheUpgrade(t *testing.T) {
-	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-		h := f.Hosts[0]
-		path := filepath.Join(h.Dir, "web.yaml")
-		text := agenttest.WebOf("web:1", "") + "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: web}}\n---\n" + clusterCIDR("pods", "ipv4: 10.244.0.0/16")
-		agenttest.ExpectErrorText(t, os.WriteFile(path, []byte(text), 0o600), "")
-		old := manifest.FileChange{Path: path, Hash: sha256.Sum256([]byte(text)), File: manifest.File{Objects: h.Objects(text)[:1]}}
-		consumer := filesync.NewConsumer(h.Loop.FileSync)
-		agenttest.ExpectErrorText(t, filesync.NewConsumer(h.Loop.FileSync).Apply(t.Context(), old), "")
-		consumer.Keep([]string{path})
-		if _, exists := h.Loop.Cache.Get(corev1.Resource("serviceaccounts"), "default", "web"); !exists || h.Loop.Cache.Len(clustercidr.Resource) > 0 {
-			t.Error("the ServiceAccount is missing, or the ClusterCIDR exists before the upgrade is finished")
-		}
-		consumer.Keep([]string{path})
-		expectRanges(f, 1, time.Minute)
 	})
 }

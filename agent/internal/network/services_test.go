@@ -52,8 +52,6 @@ func TestServicesGetAddresses(t *testing.T) {
 			}
 		}
 		h.Apply(agenttest.ServiceOf("early", ""))
-		rejects(serviceRange("a", "10.96.0.0/27"), "finish")
-		h.FinishUpgrade()
 		rejects(serviceRange("a", "10.0.0.0/16"), "the address of host host-01")
 		h.Apply("---\n{apiVersion: networking.x-k8s.io/v1, kind: ClusterCIDR, metadata: {name: pods}, spec: {ipv4: 10.244.0.0/16, perNodeHostBits: 8}}")
 		rejects(serviceRange("a", "10.244.8.0/24"), "ClusterCIDR pods")
@@ -111,7 +109,6 @@ func TestWhatAServiceRangeTurnsOn(t *testing.T) {
 		h.Config.PodAPI.Address = "10.87.0.1"
 		h.Boot()
 		defer func() { h.Stop() }()
-		h.FinishUpgrade()
 		h.Apply(agenttest.ServiceOf("my-dns", "clusterIP: 10.96.0.10"))
 		const noToken = "automountServiceAccountToken: false" // the token's volume would be a real mount
 		h.Apply(agenttest.WebOf("busybox:1", noToken))

@@ -18,7 +18,6 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -75,7 +74,7 @@ func deleteConfigMaps(h *agenttest.Host, names ...string) {
 	}
 }
 
-// Tombstones are compacted only after the upgrade is finished. Files and backups behave as before.
+// Files and backups behave the same after their tombstones are compacted.
 func TestCompactionOnOneHost(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.LimitDeleted(2)
@@ -84,12 +83,7 @@ func TestCompactionOnOneHost(t *testing.T) {
 		h.File("/m/a.yaml", agenttest.NamedConfigMap("filed", "1"))
 		saved := h.Backup().Objects
 		deleteConfigMaps(h, "filed", "restored")
-		helmRevisions(h, 1, 5)
-		if fleetlevel.Level7.EnabledAt(h.Loop.Fleet.Level()) || tombstones(h) != 6 {
-			t.Fatalf("%d tombstones at level %d", tombstones(h), h.Loop.Fleet.Level())
-		}
-		h.After(10 * time.Minute)
-		helmRevisions(h, 6, 20)
+		helmRevisions(h, 1, 20)
 		if stored := h.IsStored("ConfigMap/default/restored"); stored || tombstones(h) > 3 || !h.HasConfigMap("kept") {
 			t.Errorf("stored %t, %d tombstones, kept %t", stored, tombstones(h), h.HasConfigMap("kept"))
 		}

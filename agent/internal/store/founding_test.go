@@ -68,13 +68,13 @@ func TestDoorsThatStartTogetherCreateOneHashKey(t *testing.T) {
 }
 
 func TestInitialLevel(t *testing.T) {
-	const older = fleetlevel.Known - 1
+	const previous = fleetlevel.Previous
 	for name, c := range map[string]struct{ mark, otherHost, want uint }{
-		"an existing fleet":                  {0, fleetlevel.Known, 0},
-		"an authority of an earlier release": {older, fleetlevel.Known, older},
-		"an authority of a later release":    {fleetlevel.Known + 1, fleetlevel.Known, fleetlevel.Known},
-		"a host of an earlier release":       {fleetlevel.Known, older, older},
-		"a host of the first release":        {fleetlevel.Known, 0, 0},
+		"an existing fleet":                {0, fleetlevel.Known, fleetlevel.Lowest},
+		"an authority of an early release": {fleetlevel.Lowest - 1, fleetlevel.Known, fleetlevel.Lowest},
+		"an authority of the lowest level": {fleetlevel.Lowest, fleetlevel.Known, fleetlevel.Lowest},
+		"an authority of a later release":  {fleetlevel.Known + 1, fleetlevel.Known, fleetlevel.Known},
+		"a host of the last release":       {fleetlevel.Known, previous, previous},
 	} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.WithFleetAt(t, c.mark, 0, func(t *testing.T, f *agenttest.Fleet) {
@@ -82,25 +82,12 @@ func TestInitialLevel(t *testing.T) {
 				door := f.Add("host-01", true)
 				time.Sleep(time.Minute)
 				door.Apply(agenttest.LoginOf)
-				if level := door.Levels().Level; level != c.want {
+				if level := door.Loop.Fleet.StoredLevel(); level != c.want {
 					t.Errorf("the fleet is at level %d, want %d", level, c.want)
 				}
 			})
 		})
 	}
-}
-
-// The certificates were created by a newer picket than the hosts ran.
-func TestFleetWithObjectsKeepsItsDayToDowngrade(t *testing.T) {
-	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
-		door := addOfLevel(f, "host-01", true, 0)
-		door.Apply(agenttest.LoginOf)
-		door.Becomes(fleetlevel.Known)
-		door.Apply(agenttest.OtherLogin)
-		if s := door.Levels(); s.Level != 0 || !strings.Contains(s.Unprotected(), "picket finish-upgrade") {
-			t.Errorf("the fleet is at level %d, with the warning %q", s.Level, s.Unprotected())
-		}
-	})
 }
 
 func TestIgnoredRestrictedLabelIsReported(t *testing.T) {

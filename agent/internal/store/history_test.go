@@ -165,10 +165,10 @@ func (s *story) open(h *storyHost) {
 	clock := func() time.Time { return s.now }
 	f, err := wiring.OpenFleet(h.cfg, log, db, trust.Identity, clock)
 	s.must(err)
+	f.RaiseLevel(fleetlevel.Known)
 	h.loop, err = wiring.NewLoop(h.cfg, log, db, runtimetest.NewFake(), f)
 	s.must(err)
 	h.loop.Now, h.loop.Events.Now = clock, clock
-	h.loop.Fleet.RaiseLevel(fleetlevel.Known)
 	s.serve(h)
 	h.end = func() { // its events go with it; somebody has read them
 		h.api.end()

@@ -20,63 +20,33 @@ import (
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
-// A fleet, here of one host, is raised a day after all its hosts know more; a restart in between counts, and nothing else starts anew.
+// laterLevel is one that this release does not know.
+const laterLevel = fleetlevel.Known + 1
+
+// A fleet, here of one host, is raised a day after all its hosts support a higher level. A restart does not interrupt the day.
 func TestAFleetIsRaisedAfterADay(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		h.Apply(agenttest.WebOf("busybox", ""))
-		id := func() string {
-			return strings.TrimPrefix(h.OnlyPod().Status.ContainerStatuses[0].ContainerID, "containerd://")
-		}
-		short := id()
+	agenttest.WithFleetAt(t, fleetlevel.Lowest, 1, func(t *testing.T, f *agenttest.Fleet) {
+		h := f.Hosts[0]
+		f.RunWeb(1)
+		containers := f.ContainerIDs()
+
 		h.After(fleetlevel.Wait - time.Hour)
-		pod := h.OnlyPod().UID
-		h.Stop()
-		h.Boot()
+		h.Becomes(fleetlevel.Known)
 		h.After(30 * time.Minute)
-		if s := agenttest.InLoop(h, h.Loop.Levels.LevelStatus); s.Level != 0 || s.Next != fleetlevel.Known || s.RaisedAt == nil || s.RaisedAt.After(time.Now().Add(time.Hour)) {
+		if s := h.Levels(); s.Level != fleetlevel.Lowest || s.Next != fleetlevel.Known || s.RaisedAt == nil || time.Until(s.RaisedAt.Time) > time.Hour {
 			t.Fatalf("before the day is over: %+v", s)
 		}
-		h.After(time.Hour)
-		if s := agenttest.InLoop(h, h.Loop.Levels.LevelStatus); s.Level != fleetlevel.Known || s.RaisedAt != nil || len(h.EventsOf("FleetLevelRaised")) != 1 {
-			t.Errorf("%+v", s)
-		}
-		h.Stop()
-		h.Boot()
-		h.After(time.Minute)
-		if s := agenttest.InLoop(h, h.Loop.Levels.LevelStatus); s.Level != fleetlevel.Known || h.OnlyPod().UID != pod {
-			t.Errorf("after a restart: %+v, pod %s was %s", s, h.OnlyPod().UID, pod)
-		}
-		if id() != short || len(short) == 64 {
-			t.Errorf("container %s was %s", id(), short)
-		}
-		h.Apply(agenttest.WebOf("busybox:2", ""))
-		h.After(time.Minute)
-		if len(id()) != 64 {
-			t.Errorf("a container that the raised fleet made: %s", id())
-		}
-	})
-}
 
-// Hosts sign their statuses together only when all know that.
-func TestJointSignaturesNeedTheLevel(t *testing.T) {
-	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-		h := f.Hosts[0]
-		h.Apply(agenttest.WebOf("busybox", ""))
-		h.Apply(strings.ReplaceAll(agenttest.WebOf("busybox", ""), "web", "db"))
-		together := func() bool {
-			return slices.ContainsFunc(h.Loop.Fleet.Statuses.Of(h.Config.Node.Name), func(st cluster.Status) bool { return st.Unit == "/" })
+		h.After(time.Hour)
+		if s := h.Levels(); s.Level != fleetlevel.Known || s.RaisedAt != nil || len(h.EventsOf("FleetLevelRaised")) != 1 {
+			t.Errorf("after the day: %+v", s)
 		}
-		time.Sleep(5 * time.Minute)
-		if together() {
-			t.Error("it signs them together at level 0")
-		}
-		if _, err := h.RaiseLevel(); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(5 * time.Minute)
-		if !together() {
-			t.Errorf("it does not sign them together at level %d", fleetlevel.Known)
+
+		h.Becomes(fleetlevel.Known)
+		h.After(time.Minute)
+		if s := h.Levels(); s.Level != fleetlevel.Known || !slices.Equal(f.ContainerIDs(), containers) {
+			t.Errorf("after a restart: %+v, and the containers %q were %q", s, f.ContainerIDs(), containers)
 		}
 	})
 }
@@ -85,23 +55,26 @@ func TestRaiseTheFleetAtOnce(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		f.RunWeb(3)
 		one, three := f.Hosts[0], f.Hosts[2]
-		three.Becomes(0)
-		f.Within(time.Minute, "it is back", f.AllReady)
-		if s := one.Levels(); s.Next != 0 || s.Newest != fleetlevel.Known || strings.Join(s.HeldBackBy, " ") != "host-03" {
-			t.Errorf("beside a host of the first release: %+v", s)
+		one.Becomes(laterLevel)
+		f.Hosts[1].Becomes(laterLevel)
+		f.Within(time.Minute, "they are back", f.AllReady)
+		if s := one.Levels(); s.Next != fleetlevel.Known || s.Newest != laterLevel || strings.Join(s.HeldBackBy, " ") != "host-03" {
+			t.Errorf("beside a host that is not upgraded: %+v", s)
 		}
+
 		three.PowerCut() // a host that is down may come back
 		f.Within(time.Minute, "it is lost", func() bool { return one.NodeReady("host-03") == corev1.ConditionUnknown })
 		if _, err := one.RaiseLevel(); err == nil || !strings.Contains(err.Error(), "host-03") {
 			t.Errorf("with a host that does not know it: %v", err)
 		}
-		three.Becomes(fleetlevel.Known)
+
+		three.Becomes(laterLevel)
 		f.Within(time.Minute, "it is back", f.AllReady)
-		if done, err := one.RaiseLevel(); err != nil || done != fmt.Sprintf("the upgrade is finished (level %d)", fleetlevel.Known) {
+		if done, err := one.RaiseLevel(); err != nil || done != fmt.Sprintf("the upgrade is finished (level %d)", laterLevel) {
 			t.Errorf("%q, %v", done, err)
 		}
 		f.Within(time.Minute, "all know it", func() bool {
-			return f.Everywhere(func(h *agenttest.FleetHost) bool { return h.Levels().Level == fleetlevel.Known })
+			return f.Everywhere(func(h *agenttest.FleetHost) bool { return h.Levels().Level == laterLevel })
 		})
 		if done, err := one.RaiseLevel(); err != nil || !strings.Contains(done, "already") {
 			t.Errorf("once more: %q, %v", done, err)
@@ -124,7 +97,7 @@ func holdComparisons(h *agenttest.FleetHost, release <-chan struct{}) {
 
 // A host writes its Report before it joins, so the Report arrives with a comparison, which a pushed status can overtake.
 func TestAStatusOvertakesTheReport(t *testing.T) {
-	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
+	agenttest.WithFleetAt(t, fleetlevel.Lowest, 0, func(t *testing.T, f *agenttest.Fleet) {
 		held, release := context.WithCancel(t.Context())
 		defer release()
 		for _, name := range []string{"door", "new"} {
@@ -161,20 +134,17 @@ func TestAStatusOvertakesTheReport(t *testing.T) {
 func TestFinishUpgradeWaitsForTheLastHost(t *testing.T) {
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 		one, two := f.Hosts[0], f.Hosts[1]
-		two.Becomes(0)
+		one.Becomes(laterLevel)
 		f.Within(time.Minute, "it is back", f.AllReady)
 		if _, err := one.RaiseLevel(); err == nil || !strings.Contains(err.Error(), "picketd is too old on host-02") {
 			t.Errorf("before the host is upgraded: %v", err)
 		}
-		two.Becomes(fleetlevel.Known)
+		two.Becomes(laterLevel)
 		if _, err := one.RaiseLevel(); err != nil {
 			t.Errorf("immediately after the host is upgraded: %v", err)
 		}
 	})
 }
-
-// laterLevel is one that this release does not know.
-const laterLevel = fleetlevel.Known + 1
 
 // runsLater has all hosts run a DaemonSet with a later release, and raises the fleet to its level.
 func runsLater(f *agenttest.Fleet) {

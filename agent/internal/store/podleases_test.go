@@ -67,8 +67,6 @@ func TestLeasesOfPods(t *testing.T) {
 	agenttest.WithLeasePods(t, 1, `"*"`, func(t *testing.T, f *agenttest.Fleet) {
 		ctx, plain := t.Context(), f.Hosts[1].PodClient().CoordinationV1()
 		leases, onDoor := plain.Leases("default"), f.Hosts[0].PodClient().CoordinationV1().Leases("default")
-		_, err := leases.List(ctx, metav1.ListOptions{})
-		wantLeaseError(t, err, apierrors.IsServiceUnavailable, "picket finish-upgrade")
 		time.Sleep(30 * time.Second)
 
 		created, err := leases.Create(ctx, leaseNamed("l"), metav1.CreateOptions{})

@@ -19,16 +19,12 @@ import (
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
-// withLogin runs a raised host by itself, with a pod that has the Secret login in its environment.
+// withLogin runs a host by itself, with a pod that has the Secret login in its environment.
 func withLogin(t *testing.T, f func(t *testing.T, h *agenttest.Host)) {
 	t.Helper()
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(agenttest.LoginOf)
 		h.Apply(agenttest.WebWithLogin("busybox", "disktype: ssd"))
-		h.After(time.Minute)
-		if !showsLogin(h) {
-			t.Fatal("the Secret is not on the disk at first: the test shows nothing")
-		}
 		h.After(15 * time.Minute)
 		f(t, h)
 	})

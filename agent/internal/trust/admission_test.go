@@ -15,7 +15,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -242,31 +241,11 @@ func TestJoinsWaitUntilAllHostsWouldAcceptThem(t *testing.T) {
 	agenttest.WithTokenFleet(t, 2, func(t *testing.T, f *agenttest.TokenFleet) {
 		one, two := f.Hosts[0], f.Hosts[1]
 		token := viaDoor(f.Token(""), one)
-		report := func(change func(*nodes.Report)) {
-			f.Must(two.Do(func() error { change(&two.Loop.Node.Report); two.Loop.Hosts.SaveReport(); return nil }))
-			time.Sleep(5 * time.Second)
-		}
-		report(func(r *nodes.Report) { r.Level = 6 })
-		refuses(f, token, "plain", join.ReasonUnavailable, "picketd on host-02 is too old")
-		report(func(r *nodes.Report) { r.Level = fleetlevel.Known })
-
 		f.Must(os.WriteFile(filepath.Join(two.Config.API.PKI, pki.FileCA), f.Authority.CertificatePEM(), 0o600))
 		time.Sleep(time.Minute)
 		refuses(f, token, "plain", join.ReasonUnavailable, "is missing from ca.crt on host-02")
 		f.Must(os.Remove(filepath.Join(one.Config.API.PKI, pki.FileRenewKey)))
 		refuses(f, token, "plain", join.ReasonUnavailable, "picket pki renewer --admit")
-	})
-}
-
-func TestAnExistingFleetNeedsLevel7ForTokens(t *testing.T) {
-	agenttest.WithFleet(t, 2, func(t *testing.T, fleet *agenttest.Fleet) {
-		f := &agenttest.TokenFleet{Fleet: fleet}
-		if info := f.Info(); !strings.Contains(info.Problem, "Run: picket finish-upgrade") || !strings.Contains(info.PlainProblem, "picket pki renewer --admit") {
-			t.Errorf("%+v", info)
-		}
-		if info := f.Info(); info.Problem != "" {
-			t.Errorf("%+v", info)
-		}
 	})
 }
 

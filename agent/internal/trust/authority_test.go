@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -74,6 +75,16 @@ func holds(h *agenttest.FleetHost) string {
 	return text.String()
 }
 
+var privateObject = regexp.MustCompile(`(?m)^(secrets|configmaps) .*"name":"(password|settings)".*\n`)
+
+// visibleOn returns a door's result of holds, without what a plain host does not get.
+func visibleOn(h *agenttest.FleetHost, onDoor string) string {
+	if h.Loop.Fleet.SelfIsDoor() {
+		return onDoor
+	}
+	return privateObject.ReplaceAllString(onDoor, "")
+}
+
 // What the fleet has is there when all agents, and then all hosts, have started again after its authority was changed.
 func TestAllIsThereAfterTheAuthorityChanged(t *testing.T) {
 	longtest.SkipIfShort(t)
@@ -99,7 +110,7 @@ func TestAllIsThereAfterTheAuthorityChanged(t *testing.T) {
 		}
 		settled := func(want string) func() bool {
 			return func() bool { // nothing was orphaned either
-				return f.AllReady() && f.Everywhere(func(h *agenttest.FleetHost) bool { return len(h.Running()) == 1 && holds(h) == want })
+				return f.AllReady() && f.Everywhere(func(h *agenttest.FleetHost) bool { return len(h.Running()) == 1 && holds(h) == visibleOn(h, want) })
 			}
 		}
 		f.Within(time.Minute, "all hosts show the same", func() bool { return settled(holds(one))() })

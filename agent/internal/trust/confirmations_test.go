@@ -13,9 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
@@ -204,44 +202,6 @@ func TestUnconfirmedHostsAreListed(t *testing.T) {
 		}
 		if warnings, _ := withdraws(root, one, http.MethodDelete, pathNodes+"/host-03"); warnings != "" {
 			t.Errorf("all remaining hosts have confirmed: %s", warnings)
-		}
-	})
-}
-
-// A door of an older release is asked with the requests that it knows, whether it has received the change or not.
-func TestOlderDoorsConfirm(t *testing.T) {
-	agenttest.WithFleet(t, 4, func(t *testing.T, f *agenttest.Fleet) {
-		one, older := f.Hosts[0], f.Hosts[1]
-		one.Kill()
-		one.Boot()
-		older.Becomes(uint(fleetlevel.Level6))
-		f.Within(time.Minute, "all are ready", f.AllReady)
-		time.Sleep(10 * time.Second)
-		root := f.Caller(pki.User{Name: "root", Role: pki.Admin})
-		for path, method := range map[string]string{pathRevocations + "/user/ana": http.MethodPost, pathNodes + "/host-04": http.MethodDelete} {
-			if warnings, _ := withdraws(root, one, method, path); warnings != "" {
-				t.Errorf("%s: %s", path, warnings)
-			}
-		}
-		older.Loop.Fleet.Store.ApplyUnsaved(nil)
-		older.RejectStateWrites()
-		warnings, causes := withdraws(root, one, http.MethodPost, pathRevocations+"/user/bob")
-		if !slices.Equal(causes, []string{"NotConfirmed:host-02"}) || !strings.Contains(warnings, "check its disk space") {
-			t.Errorf("causes %q, warnings %s", causes, warnings)
-		}
-	})
-}
-
-func TestTheFirstReleaseCannotConfirmADeletion(t *testing.T) {
-	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
-		f.Hosts[1].Becomes(0)
-		time.Sleep(time.Minute)
-		if err := f.Hosts[0].Loop.Fleet.DeleteHost("host-03"); err != nil {
-			t.Fatal(err)
-		}
-		causes := fleet.Confirmations{Fleet: f.Hosts[0].Loop.Fleet}.ConfirmDeletion(t.Context(), "host-03")
-		if len(causes) != 1 || !strings.Contains(causes[0].Message, "too old to confirm): check with picket get nodes on host-02") {
-			t.Errorf("%+v", causes)
 		}
 	})
 }

@@ -145,17 +145,6 @@ func TestIsolatedDoorWaitsForItsPool(t *testing.T) {
 	})
 }
 
-func TestEphemeralHostIsPermanentBelowLevel7(t *testing.T) {
-	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-		f.AddEphemeral("spot-1", time.Hour).PowerOff()
-		f.SkipTime(3 * agenttest.OneDay)
-		time.Sleep(2 * cluster.EphemeralReapAfter)
-		if is := f.Hosts[0].NodeReady("spot-1"); is != corev1.ConditionUnknown {
-			t.Errorf("Ready is %s", is)
-		}
-	})
-}
-
 func TestNameOfEphemeralHostIsReused(t *testing.T) {
 	longtest.SkipIfShort(t)
 	withEphemeralFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {

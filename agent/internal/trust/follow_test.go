@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/wiring"
@@ -33,7 +34,7 @@ type managedFleet struct {
 func withManagedFleet(t *testing.T, names []string, test func(t *testing.T, f *managedFleet)) {
 	agenttest.WithFleet(t, 0, func(t *testing.T, fleet *agenttest.Fleet) {
 		f := &managedFleet{Fleet: fleet, dir: t.TempDir()}
-		_, _, err := pki.Init(f.dir, "picket", time.Now())
+		_, _, err := pki.InitFleet(f.dir, "picket", fleetlevel.Known, time.Now())
 		f.must(err)
 		_, _, err = pki.MakeAdmittingRenewer(f.dir, pki.RenewerValidity, false, time.Now())
 		f.must(err)

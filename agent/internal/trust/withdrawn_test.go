@@ -177,23 +177,6 @@ func TestRevokedByAClockThatIsAhead(t *testing.T) {
 	})
 }
 
-func TestRevokeBeforeAllHostsKnowIt(t *testing.T) {
-	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		revoke := func() error {
-			_, err := (&wiring.Backend{Loop: f.Hosts[0].Loop}).Revoke(t.Context(), api.Revocation{User: "ana"})
-			return err
-		}
-		if err := revoke(); err == nil || !strings.Contains(err.Error(), "first run: picket finish-upgrade") {
-			t.Errorf("%v", err)
-		}
-		f.Hosts[1].Becomes(0)
-		f.Within(time.Minute, "it is back", f.AllReady)
-		if err := revoke(); err == nil || !strings.Contains(err.Error(), "host-02") || !strings.Contains(err.Error(), "picket finish-upgrade") {
-			t.Errorf("%v", err)
-		}
-	})
-}
-
 func TestExpiredUser(t *testing.T) {
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		ana := f.Caller(pki.User{Name: "ana", Role: pki.Viewer, Validity: time.Minute})

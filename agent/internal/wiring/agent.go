@@ -276,6 +276,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 			a.Loop.Archive.RecoverArchived()
 			return nil
 		})
+		a.Loop.Levels.WaitWhileHeld(ctx)
 		a.Config.platform().WatchManifests(a.Directory, ctx)
 		return nil
 	})

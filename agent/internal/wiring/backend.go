@@ -19,7 +19,6 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
@@ -233,9 +232,9 @@ func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 			hosts[s.Node] = nodes.ForPlacement(n)
 		}
 	}
-	// An accepted or corrected rollback is no news. Below level 8, only this annotation shows a rollback at all.
+	// An accepted or corrected rollback is no news.
 	isRollbackOver := !revisionmeta.HasFailed(d.Object) && !statusof.IsHalted(d.Object.Status)
-	if isRollbackOver && fleetlevel.Level8.EnabledAt(d.Common.Level) {
+	if isRollbackOver {
 		delete(d.Object.Annotations, daemonset.AnnotationRolledBack)
 	}
 	course.Failure = d.Failure()

@@ -73,7 +73,7 @@ func (b *Backend) RaiseFleetLevel(ctx context.Context, author string) (done stri
 	err = b.Loop.Do(ctx, func() error {
 		b.Loop.Hosts.RefreshMembers()
 		s := b.Loop.Levels.LevelStatus()
-		switch err := b.Loop.CheckWritable(core.AnyKey); {
+		switch err := b.Loop.CheckWritable(objects.LevelKey); {
 		case err != nil:
 			return apierrors.NewForbidden(nodes.Resource, "", err)
 		case s.Next > s.Level:

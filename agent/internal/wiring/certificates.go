@@ -13,7 +13,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/trust/follow"
@@ -61,7 +60,7 @@ func (c Config) certificateReport(id *pki.Identity) nodes.Certificates {
 func (m *certManager) reportCertificates(ctx context.Context) {
 	id := m.trust.Identity()
 	now := m.cfg.certificateReport(id)
-	if m.trust.managed && fleetlevel.Level7.EnabledAt(m.fleet.Level()) {
+	if m.trust.managed {
 		now.ManagedKey = pki.KeySum(id.Certificate.Leaf)
 	}
 	_ = m.loop.Do(ctx, func() error { // fails only when the agent stops
@@ -279,13 +278,8 @@ func (a *Agent) followTask() periodicTask {
 			a.Loop.Hosts.ReportProblem(ctx, condition.KeysOutdated, reasons.CannotFollow, nodes.MessageOf(err))
 		},
 	}
-	var level uint
 	return periodicTask{interval: follow.Interval, atStart: true, run: func(ctx context.Context) error {
 		a.Trust.Identity() // reloads the files that the last step has installed
-		if now := a.Fleet.Level(); now != level {
-			level = now
-			chans.Signal(a.Trust.reloaded)
-		}
 		h.Step(ctx)
 		return nil
 	}}

@@ -114,6 +114,7 @@ func NewLoop(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntim
 	f.Grants, f.IsUsedHere = grants.MayRead, grants.IsUsedHere
 	l.Hosts.ReadRoster()
 	l.loadObjects()
+	l.Levels.ReviewHold()
 	l.Recovery.FindLosses()
 	l.Secrets.ReportStateKeys()
 	l.Conflicts.LoadConflicts()
@@ -141,7 +142,7 @@ func newEnv(cfg Config, log *slog.Logger, db *bbolt.DB, rt core.ContainerRuntime
 	return &core.Env{
 		Log: log, Fleet: f, Store: f.Store, State: stored, Cache: cache, Events: events.NewRecorder(cache, cfg.Node.Name, time.Now),
 		Runtime: rt, Now: cfg.platform().Now, KnownLevel: cfg.knownLevel(), Requests: make(chan func()), Stopped: make(chan struct{}),
-		Node: &nodes.Node{Name: cfg.Node.Name, Guarded: f.IsProtected(), Report: report}, Defaults: podapi.Defaults{Issuer: issuer, Store: f.Store},
+		Node: &nodes.Node{Name: cfg.Node.Name, Guarded: f.GuardsLabels(), Report: report}, Defaults: podapi.Defaults{Issuer: issuer, Store: f.Store},
 		PodCIDR: cfg.podCIDR(), UsesBridge: cfg.Runtime.CNIConf == "", Written: objects.Written{},
 	}, nil
 }
@@ -170,7 +171,7 @@ func (l *Loop) createManagers(cfg Config) error {
 	l.Removal = removal.New(env, l.Tags, l.Hosts)
 	l.Progress.OtherPods.Tags = l.Tags.Digests
 	l.Signer = signer.New(env, l.Hosts, l.Secrets)
-	l.Levels = levels.New(env, l.Hosts, l.Registry, l.Signer)
+	l.Levels = levels.New(env, l.Hosts, l.Registry, l.Signer, l.resume)
 	l.Rollout = rollout.New(env, l.Specs, l.Hosts, l.LocalPods, l.Progress, l.Secrets, l.Registry, l.Conflicts, l.Tags)
 	l.Rollout.Prometheus = cfg.prometheus()
 	l.Jobs, err = jobs.New(env, l.Specs, l.Hosts, l.Reboot, l.LocalPods, l.Progress, l.Secrets, l.Tags, l.Rollout)
@@ -178,12 +179,12 @@ func (l *Loop) createManagers(cfg Config) error {
 		return err
 	}
 	l.Leases = leases.New(env, l.Hosts)
-	l.Archive, err = archive.New(env, l.Hosts, l.Secrets, l.Levels)
+	l.Archive, err = archive.New(env, l.Hosts, l.Secrets)
 	if err != nil {
 		return err
 	}
-	l.FileSync = filesync.New(env, l.Hosts, l.Secrets, l.Registry, l.Services, l.Conflicts, l.Tags, l.Levels)
-	l.Revocations = revocations.New(env, l.Levels)
+	l.FileSync = filesync.New(env, l.Hosts, l.Secrets, l.Registry, l.Services, l.Conflicts, l.Tags)
+	l.Revocations = revocations.New(env)
 	l.Admission = admission.New(env, l.Hosts, l.Levels)
 	l.Recovery = recovery.New(recovery.Config{
 		Env: env, Hosts: l.Hosts, Specs: l.Specs, LocalPods: l.LocalPods, Registry: l.Registry, Signer: l.Signer,
@@ -288,4 +289,4 @@ func (l *Loop) HostChanged(n *nodes.Node, moved bool) {
 }
 
 // HostsPublished implements hosts.Listener.
-func (l *Loop) HostsPublished() { l.Tags.CheckPinningSupport() }
+func (l *Loop) HostsPublished() { l.Levels.ReviewHold() }

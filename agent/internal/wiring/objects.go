@@ -10,7 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -145,7 +144,7 @@ func (l *Loop) applyUserObject(ref manifest.Ref, o cluster.Object) error {
 	return l.applyConfig(userObject{ref, object, b, o})
 }
 
-// BeforePut sets the level of a new fleet.
+// BeforePut sets the level of a fleet that has none.
 func (l *Loop) BeforePut() error { return l.Levels.Founding.Ensure() }
 
 // BeforeCommit adds the digests of images and the records of the history to the writes of DaemonSets, and notes the writes of Jobs.
@@ -196,21 +195,15 @@ func (l *Loop) deleteEmptiedNamespaces() {
 
 // applyLevel applies the stored fleet level. An agent that does not support the level stops planning.
 func (l *Loop) applyLevel(o cluster.Object) {
-	was := l.Fleet.Level()
+	wasGuarded := l.Fleet.GuardsLabels()
 	l.Fleet.RaiseLevel(objects.LevelOf(o))
-	level := l.Fleet.Level()
-	level6 := fleetlevel.Level6.EnabledAt(level)
-	if level6 && !fleetlevel.Level6.EnabledAt(was) {
+	if l.Fleet.GuardsLabels() && !wasGuarded {
 		l.enableProtection()
 	}
-	if was < level { // Nodes depend on the level
-		for _, n := range l.Hosts.Nodes {
-			l.Hosts.PublishNode(n)
-		}
-	}
+	l.Levels.ReviewHold()
+
+	level := l.Fleet.Level()
 	l.Registry.CheckConfigsSoon()
-	l.LocalPods.Pods.Config.LongIDs.Store(level6)
-	l.LocalPods.Pods.UnstableInStatus, l.LocalPods.Pods.ContainersInStatus = level6, fleetlevel.Level8.EnabledAt(level)
 	l.Specs.PlanAll()
 	l.Specs.UpdateFleetID()
 	l.Secrets.InvalidateNeeds()
@@ -223,12 +216,23 @@ func (l *Loop) applyLevel(o cluster.Object) {
 	l.Hosts.ChangeStatus(func(w *nodes.Status) { w.Outdated = true })
 }
 
-// enableProtection starts to withhold and encrypt ConfigMaps and Secrets. Doors re-sign them, so that they can be withheld.
+// resume begins the work that a hold has delayed.
+func (l *Loop) resume() {
+	l.Signer.ResignAfter(rand.N(signer.ResignWithin))
+	l.Registry.CheckConfigsSoon()
+	l.Registry.CheckDefaultsSoon()
+	l.Compactor.CheckSoon()
+	l.Specs.PlanAll()
+}
+
+// enableProtection is called when this host gets its first level. In a fleet from the first release, doors re-sign the ConfigMaps and
+// Secrets, so that they can be withheld.
 func (l *Loop) enableProtection() {
 	l.Signer.ResignAfter(rand.N(signer.ResignWithin))
 	l.Secrets.BeginProtection()
 	for _, n := range l.Hosts.Nodes {
 		n.Guarded = true
+		l.Hosts.PublishNode(n)
 	}
 }
 

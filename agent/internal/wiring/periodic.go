@@ -14,7 +14,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/filesync/pruner"
 	"github.com/picketd/picket/agent/internal/host/reboot"
@@ -402,24 +401,22 @@ const CNIInterval = 2 * time.Second
 // cniTask reports that the network of runtime.cniConf is not ready. Unlike with a kubelet, the Node stays Ready and gets no taint, because
 // the pods on the host network do work.
 func (k *Housekeeper) cniTask() periodicTask {
-	reported, replicated := "", false
+	reported := ""
 	return periodicTask{interval: CNIInterval, atStart: true, run: func(ctx context.Context) error {
 		l, problem := k.Loop, ""
 		if err := k.Runtime.NetworkNotReady(); err != nil {
 			problem = nodes.Shorten("new pods without hostNetwork wait for a CNI network, which a DaemonSet may install: " + err.Error())
 		}
-		replicates := fleetlevel.Level7.EnabledAt(l.Fleet.Level())
-		if problem == reported && replicates == replicated {
+		if problem == reported {
 			return nil
 		}
 		flipped := (problem == "") != (reported == "")
-		reported, replicated = problem, replicates
+		reported = problem
 		_ = l.Do(ctx, func() error { // it fails only when the agent stops
 			if flipped { // otherwise an update would stop the old pod first, and only then find that the warm pod is outdated
 				l.LocalPods.Pods.DiscardNetworked("the host's CNI configuration appeared or became unusable")
 			}
 			l.Hosts.SetProblem(condition.PodNetworkNotReady, reasons.NetworkPluginNotReady, problem)
-			l.Hosts.SaveReport() // with Report.CNI, once the fleet level allows it
 			return nil
 		})
 		return nil

@@ -92,34 +92,6 @@ func TestAdviceIfAConfigMapChangedLongBeforeTheAnnotation(t *testing.T) {
 	})
 }
 
-func TestAnUndoToARevisionFromBeforeTheUpgrade(t *testing.T) {
-	const unknown = "contents of ConfigMap ship cannot be restored"
-	for second, isLost := range map[string]bool{"a": false, "b": true} {
-		agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-			h := f.Hosts[0]
-			h.Apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
-			expectConfig(h.Host, "1/a/a")
-			if isLost {
-				h.Apply(shipConfig(second))
-			}
-			h.Apply(webWithConfig("busybox:2", onConfig))
-			id := expectConfig(h.Host, "2/"+second+"/"+second)
-			if expectConfig(h.Host, "2/"+second+"/"+second) != id || !h.FleetStatus().OK {
-				t.Fatalf("the upgrade has restarted the container, or reports %v", h.FleetStatus().Problems)
-			}
-			warnings := undoByAPI(f, h)
-			expectConfig(h.Host, "1/"+second+"/"+second)
-			if problems := fmt.Sprint(h.FleetStatus().Problems); strings.Contains(warnings, unknown) != isLost || strings.Contains(problems, unknown) != isLost {
-				t.Errorf("contents %s: the undo warns %s, and the status has %s", second, warnings, problems)
-			}
-			h.Apply(shipConfig("a"))
-			if expectConfig(h.Host, "1/a/a"); !h.FleetStatus().OK {
-				t.Errorf("the advice leaves %v", h.FleetStatus().Problems)
-			}
-		})
-	}
-}
-
 func TestChangesOfContents(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -18,13 +18,6 @@ import (
 func sharerOn(name, host string) string {
 	text := strings.NewReplacer("name: web", "name: "+name, "app: web", "app: "+name).Replace(webWithConfig("busybox:1", onConfig))
 	return strings.Replace(text, "hostNetwork: true", "hostNetwork: true\n      nodeName: "+host, 1) + "\n---\n"
-}
-
-func setLevel(h *agenttest.Host, level fleetlevel.Features) {
-	h.T.Helper()
-	if err := h.Do(func() error { return h.Loop.Levels.UpgradeFormatLevel(uint(level), "tester") }); err != nil {
-		h.T.Fatal(err)
-	}
 }
 
 func awaitSnapshots(f *agenttest.Fleet, n int) {
@@ -59,23 +52,18 @@ func TestManyDaemonSetsShareALargeConfigMap(t *testing.T) {
 	})
 }
 
-func TestFinishingTheUpgradeMergesSnapshots(t *testing.T) {
+func TestHostsGetOnlyTheSnapshotsThatTheyUse(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, plain, late := f.Hosts[0], f.Hosts[2], f.Hosts[3]
-		setLevel(door.Host, fleetlevel.Level8)
 		door.Apply(shipConfig("a") + sharerOn("web", "host-03") + sharerOn("other", "elsewhere"))
 		expectConfig(plain.Host, "1/a/a")
 		door.Apply(shipConfig("b"))
 		expectConfig(plain.Host, "1/b/b")
 		undoWeb(door.Host)
-		id := expectConfig(plain.Host, "1/a/a")
-		awaitSnapshots(f, 4)
-
+		expectConfig(plain.Host, "1/a/a")
 		awaitSnapshots(f, 2)
-		if expectConfig(plain.Host, "1/a/a") != id {
-			t.Error("finishing the upgrade has restarted the container")
-		}
+
 		f.Net.Partition([]string{"host-03"}, []string{"host-01", "host-02", "host-04"})
 		plain.PowerCut()
 		plain.Boot()
@@ -103,21 +91,47 @@ func TestFinishingTheUpgradeMergesSnapshots(t *testing.T) {
 	})
 }
 
-func TestBackupsOfSnapshotsAcrossLevels(t *testing.T) {
-	var separate, shared backup.File
+// backupOfLevel8 has a snapshot for each DaemonSet. Of two DaemonSets with one ConfigMap, web was rolled back from the content b to a.
+func backupOfLevel8(t *testing.T) backup.File {
+	t.Helper()
+	file, err := backup.Parse([]byte(agenttest.ReadText(t, "testdata/backup-level-8.json")))
+	agenttest.MustSucceed(t, err)
+	return file
+}
+
+func TestSeparateSnapshotsInTheStoreAreMerged(t *testing.T) {
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
+		var writes []cluster.Write
+		for _, o := range backupOfLevel8(t).Objects {
+			writes = append(writes, cluster.Write{Key: o.Key, Body: o.Body, Hash: [32]byte(o.Hash), Author: o.Author})
+		}
+		agenttest.MustSucceed(t, h.Do(func() error { return h.Loop.Commit(writes) }))
+		h.Stop()
+		h.Boot()
+		id := expectConfig(h, "1/a/a")
+
+		h.After(5 * time.Minute)
+		if all, _ := snapshots(h); all != 2 {
+			t.Errorf("%d snapshots for two contents", all)
+		}
+		if expectConfig(h, "1/a/a") != id {
+			t.Error("the container has restarted")
+		}
+	})
+}
+
+func TestBackupsOfSnapshots(t *testing.T) {
+	var shared backup.File
 	agenttest.WithHost(t, func(_ *testing.T, h *agenttest.Host) {
-		setLevel(h, fleetlevel.Level8)
 		h.Apply(shipConfig("a") + sharerOn("other", "elsewhere") + webWithConfig("busybox:1", onConfig))
 		expectConfig(h, "1/a/a")
 		h.Apply(shipConfig("b"))
 		expectConfig(h, "1/b/b")
 		undoWeb(h)
-		separate = h.Backup()
-		setLevel(h, fleetlevel.Level9)
-		h.After(3 * time.Minute)
 		shared = h.Backup()
 	})
-	for _, file := range []backup.File{separate, shared} {
+
+	for _, file := range []backup.File{backupOfLevel8(t), shared} {
 		agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 			daemonSets := slices.IndexFunc(file.Objects, func(o backup.Object) bool { return strings.HasPrefix(o.Key, "DaemonSet/") })
 			for _, request := range [][]backup.Object{file.Objects[:daemonSets], file.Objects[daemonSets:]} {
@@ -126,16 +140,11 @@ func TestBackupsOfSnapshotsAcrossLevels(t *testing.T) {
 				}
 				h.After(5 * time.Minute) // a slow connection
 			}
+
 			expectConfig(h, "1/a/a")
 			if all, _ := snapshots(h); all != 2 {
 				t.Errorf("%d snapshots for two contents", all)
 			}
 		})
 	}
-	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		setLevel(h, fleetlevel.Level8)
-		if _, refused := h.Restore(shared.Objects, backup.Options{}); !strings.Contains(refused, "snapshots of ConfigMaps cannot be restored") {
-			t.Errorf("a fleet whose upgrade is not finished: %s", refused)
-		}
-	})
 }

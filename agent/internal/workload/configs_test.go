@@ -338,11 +338,6 @@ func TestABackupHasTheSnapshots(t *testing.T) {
 		h.Restore(file.Objects, backup.Options{Replace: true})
 		expectConfig(h, "1/a/a")
 	})
-	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		if _, refused := h.Restore(file.Objects, backup.Options{}); !strings.Contains(refused, "daemonset/default/web refused snapshots") {
-			t.Errorf("a fleet whose upgrade is not finished: %s", refused)
-		}
-	})
 }
 
 func TestAFullQuotaAllowsAnUndo(t *testing.T) {

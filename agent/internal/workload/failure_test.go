@@ -21,7 +21,6 @@ import (
 	"github.com/picketd/picket/internal/spec/window"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
-	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 func TestCauseOutlastsTheRollback(t *testing.T) {
@@ -85,7 +84,7 @@ func TestCausesOfFailures(t *testing.T) {
 		},
 		"eviction": {
 			agenttest.LateRollback + agenttest.LateSoak, "resources: {limits: {ephemeral-storage: 1Mi}}, ", func(f *agenttest.LateFleet) {
-				f.Canary.Fake.SetOnStart(func(c runtime.ContainerConfig) { go f.Canary.Fake.SetLayer(runtimetest.ShortID(c.ID), 2<<20) })
+				f.Canary.Fake.SetOnStart(func(c runtime.ContainerConfig) { go f.Canary.Fake.SetLayer(c.ID, 2<<20) })
 			},
 			failure.RolledBack, "on host-02: the pod was evicted: Pod ephemeral local storage usage exceeds",
 		},

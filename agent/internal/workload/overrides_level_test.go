@@ -6,17 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/testkit/longtest"
-	"github.com/picketd/picket/runtime"
 )
 
 // webAnnotatedWith returns the DaemonSet web with one annotation of its template.
@@ -26,44 +22,6 @@ func webAnnotatedWith(key, value string) string {
 }
 
 const overrideOfAllHosts = `[{nodes: "!none", spec: {containers: [{name: web, image: "busybox:2"}]}}]`
-
-func TestOverridesNeedAFinishedUpgrade(t *testing.T) {
-	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		one, two := f.Hosts[0], f.Hosts[1]
-		two.Becomes(6)
-		f.Within(time.Minute, "the older host has reported", func() bool { return len(one.Levels().Outdated()) == 1 })
-		for key, value := range map[string]string{"overrides": overrideOfAllHosts, "from-node": "rack", "restart-on-placement": "false"} {
-			text := webAnnotatedWith("picket.io/"+key, value)
-			want := key + " cannot be used, because the fleet's upgrade is not finished: install this release on host-02, and run"
-			agenttest.ExpectErrorText(t, one.TryApply(text), want)
-			_, err := one.Write(api.Write{
-				Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: one.Objects(text)[0], Create: true, DryRun: true,
-			})
-			agenttest.ExpectErrorText(t, err, want)
-		}
-		two.Becomes(fleetlevel.Known)
-		f.Within(time.Minute, "all hosts are upgraded", func() bool { return one.Levels().Next == fleetlevel.Known })
-		text := webAnnotatedWith("picket.io/overrides", overrideOfAllHosts)
-		agenttest.ExpectErrorText(t, one.TryApply(text), "is not finished: run picket finish-upgrade")
-		agenttest.ExpectErrorText(t, one.Do(func() error {
-			_, _, err := one.Loop.FileSync.WriteFile("/m/web.yaml", state.AppliedFile{}, one.Objects(text))
-			return err
-		}), "run picket finish-upgrade")
-		one.Apply(text)
-	})
-}
-
-// A host of level 9 would start the daemon without its device.
-func TestDevicesNeedAFinishedUpgrade(t *testing.T) {
-	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		one := f.Hosts[0]
-		f.Hosts[1].Becomes(9)
-		f.Within(time.Minute, "the older host has reported", func() bool { return len(one.Levels().Outdated()) == 1 })
-		for key, value := range map[string]string{"devices": "/dev/net/tun", "cgroup-namespace": "Host"} {
-			agenttest.ExpectErrorText(t, one.TryApply(webAnnotatedWith("picket.io/"+key, value)), key+" cannot be used, because the fleet's upgrade is not finished")
-		}
-	})
-}
 
 // storeIgnoredAsOverrides renames the annotation example.com/ignored of web in the store, without validation.
 func storeIgnoredAsOverrides(h *agenttest.FleetHost) {
@@ -79,7 +37,7 @@ func storeIgnoredAsOverrides(h *agenttest.FleetHost) {
 
 // An earlier release has stored the annotation without validation, and has created the pods from the template alone.
 func TestOverridesStoredByAnEarlierRelease(t *testing.T) {
-	for value, want := range map[string]string{overrideOfAllHosts: "UpgradeRequired", "- nodes": "UpgradeRequired InvalidOverrides"} {
+	for value, want := range map[string]string{overrideOfAllHosts: "", "- nodes": "InvalidOverrides"} {
 		agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
 			one := f.Hosts[0]
 			one.Apply(webAnnotatedWith("example.com/ignored", value))
@@ -94,7 +52,7 @@ func TestOverridesStoredByAnEarlierRelease(t *testing.T) {
 			for _, p := range report.Build(report.Input{Level: &level, DaemonSets: []report.DaemonSet{{DaemonSet: one.DaemonSet("web")}}}).Problems {
 				reasons = append(reasons, p.Reason)
 			}
-			if got := strings.Join(reasons, " "); !strings.HasSuffix(got, want) {
+			if got := strings.Join(reasons, " "); got != want {
 				t.Errorf("picket status reports %q, want %q", got, want)
 			}
 			if value == overrideOfAllHosts { // writes that keep the template are accepted
@@ -110,7 +68,6 @@ func TestOverridesStoredByAnEarlierRelease(t *testing.T) {
 
 func TestUnusedZoneIsNotAChangeOfLabels(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		h.FinishUpgrade()
 		h.Apply(webAnnotatedWith("picket.io/overrides", overrideOfAllHosts))
 		h.After(time.Minute)
 		h.LabelNode(map[string]string{"topology.kubernetes.io/zone": "z1"})
@@ -190,35 +147,5 @@ func TestRotationAfterARestrictedLabelHasChanged(t *testing.T) {
 		if expectContainer(db.Host, "on the selected host", "busybox:1", "password=rotated"); former.HasSecret("other") {
 			t.Error("host-03 still has the Secret")
 		}
-	})
-}
-
-// A host of an earlier release runs the template without its override, and needs what the template names.
-func TestTemplateIsGrantedUntilTheUpgradeIsFinished(t *testing.T) {
-	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		one := f.Hosts[0]
-		one.Apply(webAnnotatedWith("example.com/ignored", "["+agenttest.OverrideOf("kubernetes.io/hostname=host-02", `image: "cuda:1"`)+"]"))
-		awaitWeb(f, "web runs", func() bool { return true })
-		storeIgnoredAsOverrides(one)
-		grants, image := fleet.Grants{Cache: one.Loop.Cache, Fleet: one.Loop.Fleet}, []string{runtime.ImageRepository("busybox:1")}
-		if !grants.MayPull("host-02", image) {
-			t.Error("the template's image is not granted")
-		}
-		if grants.MayPull("host-02", image) {
-			t.Error("the template's image is still granted after the upgrade")
-		}
-	})
-}
-
-// An earlier release would start the program without its configuration.
-func TestMountsOnTheHostNeedAFinishedUpgrade(t *testing.T) {
-	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		const text = `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: a}, spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}},
-  spec: {hostPID: true, volumes: [{name: v}], containers: [{name: a, image: localhost/picket-host, command: [a], securityContext: {privileged: true},
-  volumeMounts: [{name: v, mountPath: /run/a}]}]}}}}`
-		one := f.Hosts[0]
-		f.Hosts[1].Becomes(8)
-		f.Within(time.Minute, "the older host has reported", func() bool { return len(one.Levels().Outdated()) == 1 })
-		agenttest.ExpectErrorText(t, one.TryApply("---\n"+text), "cannot have volumeMounts, because the fleet's upgrade is not finished")
 	})
 }

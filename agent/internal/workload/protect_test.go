@@ -14,7 +14,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster/pki"
@@ -353,20 +352,6 @@ func TestOnlyAdminsWeakenProtection(t *testing.T) {
 		} {
 			if f.log.Count(want) != 1 {
 				t.Errorf("the audit log lacks %s", want)
-			}
-		}
-	})
-}
-
-func TestProtectionNeedsAFinishedUpgrade(t *testing.T) {
-	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		setLevel(h, fleetlevel.Level8)
-		for _, text := range []string{
-			agenttest.DefaultsOf(agenttest.ProtectOn), agenttest.WebUpdating("busybox:1", "1", `picket.io/protect: "true"`),
-			agenttest.WebUpdating("busybox:1", "1", "picket.io/waves: 1 host"), agenttest.WebUpdating("busybox:1", "1", "picket.io/waves: canary; 10%"),
-		} {
-			if err := h.TryApply(text); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "upgrade") {
-				t.Errorf("%s: %v", text, err)
 			}
 		}
 	})

@@ -280,7 +280,7 @@ spec:
 
 // A host of release 1.3.0 starts no pod of a revision that lists a Secret as absent.
 func TestNoSecretIsWithdrawnBeforeTheUpgradeIsFinished(t *testing.T) {
-	agenttest.WithFleetAt(t, uint(fleetlevel.Level11), 0, func(t *testing.T, fleet *agenttest.Fleet) {
+	agenttest.WithFleetAt(t, uint(fleetlevel.Level12)-1, 0, func(t *testing.T, fleet *agenttest.Fleet) {
 		f := &protectedFleet{Fleet: fleet, door: fleet.Add("host-01", true)}
 		f.Within(time.Minute, "the host is ready", f.AllReady)
 		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))

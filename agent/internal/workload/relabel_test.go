@@ -199,7 +199,6 @@ func TestABadOverrideIsRolledBack(t *testing.T) {
 // The agent stops between the steps of a relabeling, and then loses its data.
 func TestRelabelingSurvivesFaults(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		h.FinishUpgrade()
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		h.After(time.Minute)
 		id, old, p := h.Running()[0].ID, webRevision(h), h.OnlyPod()
@@ -228,7 +227,6 @@ func TestRelabelingSurvivesFaults(t *testing.T) {
 			t.Error("the agent forgot that it kept the pod")
 		}
 		h.LoseEverything()
-		h.FinishUpgrade()
 		h.Apply(next)
 		expect("the data was lost", webRevision(h), webRevision(h))
 	})

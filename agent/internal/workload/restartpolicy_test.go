@@ -24,9 +24,6 @@ spec:
         - {name: other, image: "busybox:1", restartPolicy: Never}
 `
 	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		if err := f.Hosts[0].TryApply(once); err == nil || !strings.Contains(err.Error(), "finish-upgrade") {
-			t.Fatalf("before the upgrade is finished: %v", err)
-		}
 		f.Hosts[0].Apply(once)
 		time.Sleep(time.Minute)
 		f.ExpectNoProblem(time.Second)

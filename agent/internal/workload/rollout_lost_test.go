@@ -88,7 +88,7 @@ func TestVoidExclusions(t *testing.T) {
 		standing, _ := h.Loop.Fleet.Roster.Standing("host-02")
 		of := func(ds types.NamespacedName, node string, entry uint64) cluster.Object {
 			w := objects.NewExclusion(c, entry, 0).Write(ds, node)
-			return cluster.Object{Key: w.Key, Version: *w.Version}
+			return cluster.Object{Key: w.Key, Version: *w.Version, Time: time.Now()}
 		}
 		for name, c := range map[string]struct {
 			o    cluster.Object
@@ -335,7 +335,7 @@ func TestUpdateGoesOnWithoutAHelplessHost(t *testing.T) {
 	})
 }
 
-// A host that is heard, and cannot keep a record of its pods, say, is named as what the update waits for.
+// A host that is heard, and cannot keep a record of its pods, say, is named as unresponsive. It catches up later.
 func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		f.RunWeb(3)
@@ -347,7 +347,7 @@ func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 		f.Hosts[0].Apply(agenttest.WebOf("busybox:2", ""))
 		f.Within(time.Minute, "it is named", func() bool {
 			return slices.ContainsFunc(f.Hosts[1].DaemonSet("web").Status.Conditions, func(c appsv1.DaemonSetCondition) bool {
-				return c.Reason == daemonset.BlockedByLateHost && strings.Contains(c.Message, "host-03")
+				return strings.Contains(c.Message, "host-03: unresponsive")
 			})
 		})
 		_ = last.Do(func() error {

@@ -176,22 +176,33 @@ func TestRollbackPassesOverWhatHasFailed(t *testing.T) {
 	})
 }
 
-// A ConfigMap that nothing can run with halts the update: the template ran everywhere, and is left as it is.
-func TestABadConfigIsNotRolledBack(t *testing.T) {
+// asSecret turns the ConfigMap settings, and the references to it, into a Secret.
+var asSecret = strings.NewReplacer("kind: ConfigMap", "kind: Secret", "\ndata:", "\nstringData:", "configMapRef", "secretRef")
+
+// Without protection, no revision has the contents of a Secret. So a bad Secret halts the update, and the template stays.
+func TestABadSecretIsNotRolledBack(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		const annotations = `, picket.io/on-failure: Rollback, picket.io/progress-deadline: "30"`
-		runWebWithSettings(f, 3, annotations)
-		f.Hosts[0].Apply(agenttest.WebWithSettings("busybox:2", annotations))
+		f.Hosts[0].Apply(asSecret.Replace(agenttest.Settings("1") + "---\n" + agenttest.WebWithSettings("busybox:1", annotations)))
+		f.RollsOut(time.Minute, "busybox:1", 3)
+		f.Hosts[0].Apply(asSecret.Replace(agenttest.WebWithSettings("busybox:2", annotations)))
 		f.RollsOut(time.Minute, "busybox:2", 1)
 		time.Sleep(time.Minute)
 		for _, h := range f.Hosts {
 			h.Fake.SetFail("start web", errors.New("bad setting"))
 		}
-		f.Hosts[1].Apply(agenttest.Settings("bad"))
+		f.Hosts[1].Apply(asSecret.Replace(agenttest.Settings("bad")))
 		f.Within(2*time.Minute, "it is said that it is not rolled back", func() bool { return len(f.Hosts[0].EventsOf("RollbackFailed")) > 0 })
 		time.Sleep(time.Minute)
 		if image := f.Hosts[2].DaemonSet("web").Spec.Template.Spec.Containers[0].Image; image != "busybox:2" {
 			t.Errorf("it went back to %s", image)
+		}
+		shown := core.ListCached[*appsv1.ControllerRevision](f.Hosts[2].Loop.Env, objects.ResourceRevisions)
+		namesSecret := func(r *appsv1.ControllerRevision) bool {
+			return strings.HasPrefix(r.Annotations["kubernetes.io/change-cause"], "Secret/default/settings changed at 2000-01-01T")
+		}
+		if len(shown) != 2 || !slices.ContainsFunc(shown, namesSecret) {
+			t.Errorf("the history is %v", shown)
 		}
 		if why := f.Hosts[2].Own().Reason; !strings.Contains(why, "runs with older ConfigMaps or Secrets: waiting for host-01") {
 			t.Errorf("it says %q", why)
@@ -237,8 +248,11 @@ func TestConfigThatRestarts(t *testing.T) {
 		t.Logf("a ConfigMap restarts three hosts in %s", took)
 		for _, h := range f.Hosts {
 			list := core.ListCached[*appsv1.ControllerRevision](h.Loop.Env, objects.ResourceRevisions)
-			if cause := list[0].Annotations["kubernetes.io/change-cause"]; len(list) != 1 || !strings.HasPrefix(cause, "ConfigMap/default/settings changed at 2000-01-01T") {
-				t.Errorf("the history of %s names %q", h.Config.Node.Name, cause)
+			namesChange := func(r *appsv1.ControllerRevision) bool {
+				return r.Annotations["kubernetes.io/change-cause"] == "configmap/settings: a changed"
+			}
+			if len(list) != 2 || !slices.ContainsFunc(list, namesChange) {
+				t.Errorf("the history of %s is %v", h.Config.Node.Name, list)
 			}
 		}
 	})

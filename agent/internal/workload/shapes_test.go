@@ -23,7 +23,6 @@ import (
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
-	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // fleetShapes have a letter for each host: s is selected, and - is not. S and _ are the same for a host that is off before the change.
@@ -428,7 +427,7 @@ func TestTheFirstChangeOfATypedSecretHasACanary(t *testing.T) {
 // replace deletes the DaemonSet, and creates it again while the old pods are terminating.
 func (f *shapedFleet) replace(s protectionStory) {
 	for _, h := range f.selected {
-		h.Fake.SetDeaf(runtimetest.ShortID(h.Running()[0].ID))
+		h.Fake.SetDeaf(h.Running()[0].ID)
 	}
 	f.Must(f.door.Delete(objects.ResourceDaemonSets, "default", "web"))
 	f.tick()

@@ -49,7 +49,6 @@ func expectContainer(h *agenttest.Host, when, image string, env ...string) runti
 func TestPodKeepsItsOrigin(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		uplink := "e" + strings.Repeat("ü", 5000) // needs several labels in containerd
-		h.FinishUpgrade()
 		if err := h.ChangeNode(func(n *corev1.Node) { n.Annotations["uplink"] = uplink }); err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +101,6 @@ func TestPodKeepsItsOrigin(t *testing.T) {
 
 func TestMissingKeyOfNodeIsReported(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		h.FinishUpgrade()
 		h.LabelNode(map[string]string{"rack": "r1"})
 		h.Apply(agenttest.VariedWeb("busybox:1", ""))
 		h.After(time.Minute)
@@ -143,7 +141,6 @@ func TestAllNewPodsGetZoneAndRegion(t *testing.T) {
 
 func TestPreparedPodFollowsTheLabels(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		h.FinishUpgrade()
 		h.Apply(agenttest.VariedWeb("busybox:1", "", gpuOverride))
 		h.After(time.Minute)
 		h.Fake.SetDeaf(h.Running()[0].ID) // the next pod stays prepared for the grace period
@@ -162,7 +159,6 @@ func TestPreparedPodFollowsTheLabels(t *testing.T) {
 // The API lets operators write the labels and annotations of Nodes, pods and DaemonSets.
 func TestLabelsAndAnnotationsOnlyChooseAnOverride(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		h.FinishUpgrade()
 		h.Apply(agenttest.VariedWeb("busybox:1", "", gpuOverride))
 		h.After(time.Minute)
 		want := h.OnlyPod().Spec

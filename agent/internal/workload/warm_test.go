@@ -9,11 +9,16 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
 )
@@ -251,7 +256,7 @@ func TestWarmPodFollowsConfigMaps(t *testing.T) {
 		h.Act(daemonset.Action{Kind: daemonset.Prepare, Revision: revision})
 		warm := h.OnlyWarm()
 		h.Apply("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndata: {A: new}\n")
-		if env := h.Fake.Config(warm.UID + "-web-0").Env; !slices.Contains(env, "A=new") || !h.OnlyWarm().Prepared {
+		if env := h.Fake.Config(podspec.LongContainerID(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: types.UID(warm.UID)}}, "web", 0)).Env; !slices.Contains(env, "A=new") || !h.OnlyWarm().Prepared {
 			t.Errorf("env %q of %+v", env, h.OnlyWarm())
 		}
 	})

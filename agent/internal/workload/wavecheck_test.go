@@ -10,10 +10,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/wavecheck"
@@ -241,19 +239,6 @@ func TestFailedCheckRollsBackOutsideTheWindow(t *testing.T) {
 		f.update("busybox:2", "2m", fmt.Sprintf("%s, %s: %q", rollsBack, window.Annotation, text))
 		f.expectStay(time.Until(opens)+70*time.Second, "", "the check fails")
 		f.RollsOut(2*time.Minute, "busybox:1", 1)
-	})
-}
-
-func TestGatesNeedAFinishedUpgrade(t *testing.T) {
-	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-		h := f.Hosts[0]
-		for key, value := range map[string]string{window.Annotation: "Mon 09:00-10:00 UTC", wavecheck.Annotation: agenttest.CheckQuery} {
-			ds := h.Objects(agenttest.WebUpdating("busybox:1", "1", fmt.Sprintf("%s: '%s'", key, value)))[0]
-			_, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds, Create: true})
-			if err == nil || !strings.Contains(err.Error(), key+" cannot be used") {
-				t.Errorf("%s: got %v", key, err)
-			}
-		}
 	})
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -275,51 +274,5 @@ func TestARecreatedPodDoesNotStandInForTheCanary(t *testing.T) {
 			t.Fatalf("the update went on: %s", h.Own().Reason)
 		}
 		blockedBy(f, f.Hosts[0], daemonset.BlockedByStuckWave)
-	})
-}
-
-// A door of a release below fleet level 7 writes the last stage when it is isolated during a hold. A newer door restores the stage.
-func TestAnOlderDoorDoesNotEndAHold(t *testing.T) {
-	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
-		canary, level := f.Hosts[0], uint(6)
-		canary.Kill()
-		wiring.ActAsRelease(&canary.Config, &level)
-		canary.Boot()
-		f.Within(time.Minute, "all are ready", f.AllReady)
-		f.RunWeb(3)
-		updateCanary(f, canaryFirst("busybox:2", "Hold", ""), "busybox:2")
-		f.Isolate("host-01")
-		time.Sleep(30 * time.Second)
-		if err := canary.Do(func() error {
-			return canary.Loop.Rollout.WriteStage(agenttest.Web, canary.Loop.Specs.Entries[agenttest.Web], 3, "picketd")
-		}); err != nil {
-			t.Fatal(err)
-		}
-		f.Net.Heal()
-		onlyOn(f, 2*time.Minute, "busybox:2", "host-01")
-		promoteToEnd(f, "busybox:2")
-	})
-}
-
-// A host that missed a promotion accepts the last stage from an older door, because later waves run the revision.
-func TestAReturningHostAcceptsAnOlderDoorsPromotion(t *testing.T) {
-	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
-		level := uint(6)
-		for _, h := range f.Hosts[:2] {
-			h.Kill()
-			wiring.ActAsRelease(&h.Config, &level)
-			h.Boot()
-		}
-		f.Within(time.Minute, "all are ready", f.AllReady)
-		f.RunWeb(3)
-		updateCanary(f, canaryFirst("busybox:2", "Hold", ""), "busybox:2")
-		f.Isolate("host-03")
-		time.Sleep(30 * time.Second)
-		if _, err := f.Hosts[0].Promote(false); err != nil {
-			t.Fatal(err)
-		}
-		f.Within(time.Minute, "the last wave is open", func() bool { return f.Hosts[1].Runs("busybox:2") })
-		f.Net.Heal()
-		f.RollsOut(2*time.Minute, "busybox:2", 1)
 	})
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -149,29 +148,6 @@ func TestAHostIsLostInAnUpdateInWaves(t *testing.T) {
 		f.Within(2*time.Minute, "the last wave has it", func() bool { return f.Hosts[1].Runs("busybox:2") && f.Hosts[3].Runs("busybox:2") })
 		f.Hosts[4].Boot()
 		f.RollsOut(2*time.Minute, "busybox:2", 2)
-	})
-}
-
-// Beside a host that knows no waves nothing begins, and everybody says why.
-func TestWavesBesideAnOldPicketd(t *testing.T) {
-	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
-		f.RunWeb(3)
-		old := f.Hosts[2]
-		level := uint(0)
-		old.Kill()
-		wiring.ActAsRelease(&old.Config, &level)
-		old.Boot()
-		f.Within(time.Minute, "all are ready", f.AllReady)
-		f.Hosts[0].Apply(agenttest.WebUpdating("busybox:2", "1", agenttest.Waved))
-		time.Sleep(time.Minute)
-		why := f.Hosts[0].Own().Reason
-		if !f.Everywhere(func(h *agenttest.FleetHost) bool { return h.Runs("busybox:1") }) || !strings.Contains(why, "host-03") || !strings.Contains(why, daemonset.AnnotationWaves) {
-			t.Errorf("%q", why)
-		}
-		old.Kill()
-		wiring.ActAsRelease(&old.Config, nil)
-		old.Boot()
-		f.RollsOut(time.Minute, "busybox:2", 1)
 	})
 }
 

@@ -14,6 +14,11 @@
       vars:
         picket_needs_keys: false
 
+    - name: Upgrade a fleet that runs an earlier release than the last
+      ansible.builtin.include_role:
+        name: picketd.picket.picket
+        tasks_from: upgrade_in_one_go
+
 - name: Upgrade picket, one host at a time
   hosts: picket
   become: true
@@ -23,6 +28,10 @@
   serial: "{{ picket_serial | default(1) }}"
   max_fail_percentage: 0
   tasks:
+    - name: Skip a host that was upgraded in one go
+      ansible.builtin.meta: end_host
+      when: picket_in_one_go | bool
+
     - name: Check the fleet's health
       ansible.builtin.include_role:
         name: picketd.picket.picket

@@ -14,13 +14,12 @@ import (
 // This file recognizes two common mistakes whose fix is known: a wrong image name, and a missing ConfigMap or Secret.
 
 // wrongImages returns the wrong image names of a daemon set. why may be nil.
-func wrongImages(ds *appsv1.DaemonSet, why *daemonset.Why) finding.Images {
-	if why != nil {
-		if found, ok := finding.Decode[finding.Images](why.Annotations); ok {
-			return found
-		}
+func wrongImages(why *daemonset.Why) finding.Images {
+	if why == nil {
+		return finding.Images{}
 	}
-	return legacyImages(ds, why)
+	found, _ := finding.Decode[finding.Images](why.Annotations) // the annotation exists only if a name is wrong
+	return found
 }
 
 // setImageCommand returns the command that replaces an image that the registry does not have; "" if no lookup had that result.
@@ -35,7 +34,7 @@ func setImageCommand(ds *appsv1.DaemonSet, images finding.Images) string {
 
 // markConsequences marks the problems of a daemon set that follow from a wrong image name or a missing object.
 func markConsequences(ds *appsv1.DaemonSet, why *daemonset.Why, problems []Problem) {
-	images := wrongImages(ds, why)
+	images := wrongImages(why)
 	wrongImage := setImageCommand(ds, images) != "" && slices.ContainsFunc(problems, func(p Problem) bool { return p.Reason == daemonset.ImagesRefused })
 	missing := slices.ContainsFunc(problems, func(p Problem) bool { return missingObject.MatchString(p.Message) })
 	// The wrong name is in the current revision, so it does not explain why a host cannot pull an older revision's image.

@@ -10,11 +10,23 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
+
+// addWrongImage adds the finding that a door sends for an image that the registry does not have.
+func addWrongImage(why *daemonset.Why, image string) {
+	found := finding.Images{NotFound: []string{image}}
+	for _, h := range why.Hosts {
+		if h.Message == "ErrImagePull" {
+			found.PullFails = append(found.PullFails, h.Host)
+		}
+	}
+	why.Annotations = map[string]string{finding.Annotation: finding.Encode(found)}
+}
 
 func TestOneCauseIsShownOnce(t *testing.T) {
 	const (
-		notFound = "busybox:1.53" + daemonset.ImageNotFound
+		notFound = "busybox:1.53 was not found"
 		setImage = "picket set image ds/web main=IMAGE -n shop"
 		create   = "picket create configmap hello -n shop --from-literal=KEY=VALUE"
 		config   = "the new pod cannot be created: CreateContainerConfigError"
@@ -56,6 +68,9 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 		for _, message := range tt.messages {
 			why.Hosts = append(why.Hosts, daemonset.WhyHost{Pod: "p", State: daemonset.HostNotReady, Reason: tt.reason, Message: message, Current: message != oldPod})
 		}
+		if tt.lookup == notFound {
+			addWrongImage(why, "busybox:1.53")
+		}
 		s := Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}})
 		var got []string
 		for _, p := range s.Problems {
@@ -69,25 +84,12 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 	}
 }
 
-func TestCommandFitsTheConnectionFailure(t *testing.T) {
-	for message, want := range map[string]string{
-		"b: cannot reach b at 10.0.0.2:9746: timeout; open TCP port 9746":         "nft list ruleset 2>/dev/null; iptables-save  # on b,",
-		"b: b accepts connections, but requests time out; check the MTU":          "grep . /sys/class/net/*/mtu  # on b,",
-		"b: requests to b fail: bad certificate; check the certificates of hosts": "date -u; picketd check  # on b,",
-	} {
-		node := corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: "PeerUnreachable", Status: corev1.ConditionTrue, Message: message}}}}
-		if got := Build(Input{Nodes: []corev1.Node{node}}).Problems[0].Command; !strings.HasPrefix(got, want) {
-			t.Errorf("%s: got %q, want %q", message, got, want)
-		}
-	}
-}
-
 func TestOneMistakeInAFileIsOneProblem(t *testing.T) {
 	for state, conditions := range map[string][]appsv1.DaemonSetCondition{
 		"RolledBack": {{Type: "ConfigOutdated", Status: corev1.ConditionTrue, Reason: "EarlierContents", Message: "detail"}},
 		"Progressing": {
 			{Type: "UpdateAtRisk", Message: "detail"},
-			{Type: daemonset.ConditionImages, Reason: daemonset.ImagesRefused, Message: "box:2" + daemonset.ImageNotFound},
+			{Type: daemonset.ConditionImages, Reason: daemonset.ImagesRefused, Message: "box:2 was not found"},
 		},
 	} {
 		ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Status: appsv1.DaemonSetStatus{Conditions: conditions}}
@@ -97,6 +99,7 @@ func TestOneMistakeInAFileIsOneProblem(t *testing.T) {
 			ds.Annotations = map[string]string{"picket.io/update-failed": "hash"}
 		} else {
 			why.Hosts = []daemonset.WhyHost{{Pod: "p", State: daemonset.HostAvailable, Reason: "Aside", Message: "ErrImagePull"}}
+			addWrongImage(why, "box:2")
 		}
 		shown := slices.DeleteFunc(Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}}).Problems, func(p Problem) bool { return p.Consequence })
 		if len(shown) != 1 {

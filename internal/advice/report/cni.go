@@ -9,7 +9,7 @@ import (
 )
 
 // addUnusedCNI reports the hosts on which a DaemonSet installs a CNI plugin that pods do not use. Such a daemon looks healthy. Hosts without
-// a pod range are left out: there the plugin may be meant for a kubelet, and an earlier release does not report its settings.
+// a pod range are left out: there the plugin may be meant for a kubelet.
 func (s *Status) addUnusedCNI(ds *appsv1.DaemonSet, nodes []corev1.Node) {
 	installer := cnisetup.Find(ds)
 	if installer == nil {

@@ -110,7 +110,7 @@ func (j judge) conclude(ctx context.Context, ds DaemonSet, p *Problem) {
 // hostsWithoutImage returns the hosts that have failed to pull an image that the registry does not have. The registry's answer alone
 // is not enough, because the hosts may have the image.
 func hostsWithoutImage(ds DaemonSet) []string {
-	images := wrongImages(ds.DaemonSet, ds.Why)
+	images := wrongImages(ds.Why)
 	if len(images.NotFound) == 0 {
 		return nil
 	}

@@ -24,11 +24,7 @@ func findingsOf(n *corev1.Node, c corev1.NodeCondition, row condition.Row) (list
 		messages = strings.Split(c.Message, "\n")
 	}
 	for _, message := range messages {
-		f := legacyFinding(row, message)
-		if hasInvalidName(f) {
-			f = finding.Finding{Message: message}
-		}
-		list = append(list, f)
+		list = append(list, finding.Finding{Message: message})
 	}
 	return list
 }

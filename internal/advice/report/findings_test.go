@@ -1,25 +1,26 @@
 package report
 
 import (
-	"fmt"
 	"reflect"
 	"strings"
 	"testing"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/protocol/finding"
 )
 
+func setFindings(n *corev1.Node, row condition.Row, findings ...finding.Finding) {
+	n.Annotations[finding.Annotation] = finding.Encode(map[string][]finding.Finding{string(row.Type): findings})
+}
+
 // reportedBy returns the problems if host a has a condition.
 func reportedBy(row condition.Row, message string, findings ...finding.Finding) []Problem {
 	n := hostWith("a", corev1.NodeCondition{Type: row.Type, Status: corev1.ConditionTrue, Message: message})
 	if findings != nil {
-		n.Annotations[finding.Annotation] = finding.Encode(map[string][]finding.Finding{string(row.Type): findings})
+		setFindings(&n, row, findings...)
 	}
 	return Build(Input{Nodes: []corev1.Node{n}}).Problems
 }
@@ -40,7 +41,7 @@ func TestRewordedConditionsGiveTheSameReport(t *testing.T) {
 		{condition.PodRequestsRefused, finding.Finding{Namespace: "n", Pod: "p", Message: "Pod n/p: get nodes"}, "logs p -n n"},
 		{condition.PodRequestsRefused, finding.Finding{Namespace: "n", DaemonSet: "d", Message: "get nodes"}, "logs ds/d -n n"},
 	} {
-		want := reportedBy(tt.row, finding.Message(tt.f)) // from an earlier release
+		want := reportedBy(tt.row, finding.Message(tt.f), tt.f)
 		if len(want) != 1 || !strings.Contains(want[0].Command, tt.command) {
 			t.Fatalf("%+v: got %+v, want the command %q", tt.f, want, tt.command)
 		}
@@ -52,25 +53,6 @@ func TestRewordedConditionsGiveTheSameReport(t *testing.T) {
 	}
 	if got := reportedBy(condition.DiskPressure, misleading); got[0].Message != condition.DiskPressure.Message {
 		t.Errorf("got %+v", got)
-	}
-}
-
-func TestRewordedImageFailuresGiveTheSameReport(t *testing.T) {
-	ds := &appsv1.DaemonSet{}
-	ds.Spec.Template.Spec.Containers = []corev1.Container{{Name: "main", Image: "box:1"}}
-	build := func(lookup, pull string, annotations map[string]string) (text string) {
-		ds.Status.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionImages, Reason: daemonset.ImagesRefused, Message: lookup}}
-		why := &daemonset.Why{Hosts: []daemonset.WhyHost{{Host: "a", Reason: daemonset.CodeAside.String(), Message: pull}}}
-		why.Annotations = annotations
-		for _, p := range Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}}).Problems {
-			text += fmt.Sprintln(p.Reason, p.Consequence, p.Command)
-		}
-		return text
-	}
-	want := build("box:1"+daemonset.ImageNotFound, "ErrImagePull", nil)
-	found := finding.Encode(finding.Images{NotFound: []string{"box:1"}, PullFails: []string{"a"}})
-	if got := build("no such image", "no download", map[string]string{finding.Annotation: found}); got != want || !strings.Contains(got, "Aside true") {
-		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
 

@@ -31,7 +31,7 @@ func (s *Status) addImages(list []daemonset.FleetImage, sets []DaemonSet, nodes 
 		of := slices.IndexFunc(sets, func(ds DaemonSet) bool {
 			return daemonset.HasOneOfSeveral(ds.Status) && slices.Contains(i.DaemonSets, ds.Namespace+"/"+ds.Name)
 		})
-		if of < 0 || i.Registry == "" || len(i.Running) != 1 { // an agent of an earlier release lists all images
+		if of < 0 || len(i.Running) != 1 {
 			continue
 		}
 		risk := ImageAtRisk{
@@ -54,7 +54,7 @@ func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *Da
 		runsEverywhere := isComplete(ds) || IsDoneWhereReachable(ds, true)
 		mayBeCause := c.Reason == daemonset.ImagesFallback || why == nil || mayLackImages(ds, why, c.Reason)
 		if !runsEverywhere && mayBeCause {
-			switch setImage := setImageCommand(ds, wrongImages(ds, why)); {
+			switch setImage := setImageCommand(ds, wrongImages(why)); {
 			case setImage == "":
 			case why != nil && why.Rollout.Files != "":
 				c.Message += ". " + revisionmeta.CorrectFiles(why.Rollout.Files)

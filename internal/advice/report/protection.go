@@ -3,14 +3,13 @@ package report
 import (
 	"fmt"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // addProtection notes that a fleet is unprotected, or reports that it has lost its defaults. In a fleet of one host, the canary is the fleet.
 func (s *Status) addProtection(in Input) {
-	s.Unprotected = len(in.Nodes) > 1 && len(in.DaemonSets) > 0 && in.Level != nil && fleetlevel.Level9.EnabledAt(in.Level.Level)
+	s.Unprotected = len(in.Nodes) > 1 && len(in.DaemonSets) > 0
 	for _, ds := range in.DaemonSets {
 		if protect.Get(ds.Annotations, protect.Annotation) != "" {
 			s.Unprotected = false

@@ -11,7 +11,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // hostWith returns a Node that is ready unless the conditions say otherwise.
@@ -42,6 +44,11 @@ func TestRebootHidesOnlyItsOwnEffects(t *testing.T) {
 	notReady := func(reason string) corev1.NodeCondition {
 		return corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionFalse, Reason: reason}
 	}
+	cannotReach := func(name, peer string) corev1.Node {
+		n := hostWith(name, has(condition.PeerUnreachable.Type, ""))
+		setFindings(&n, condition.PeerUnreachable, finding.Finding{Host: peer, Message: "timeout"})
+		return n
+	}
 	a, b, c := hostWith("a"), hostWith("b"), hostWith("c")
 	for _, tt := range []struct {
 		nodes            []corev1.Node
@@ -52,15 +59,15 @@ func TestRebootHidesOnlyItsOwnEffects(t *testing.T) {
 		{[]corev1.Node{hostWith("a", notReady("ContainerdUnreachable")), b}, "ContainerdUnreachable[a]", ""},
 		{[]corev1.Node{hostWith("a", has("PodNetworkNotReady", ""), has("PodsUnstable", "")), b}, "PodNetworkNotReady[a] PodsUnstable[a]", ""},
 		{[]corev1.Node{hostWith("a", corev1.NodeCondition{Type: "GPUHealthy", Status: corev1.ConditionFalse}), b}, "GPUHealthy[a]", ""},
-		{[]corev1.Node{a, hostWith("b", has("PeerUnreachable", "a: timeout"))}, "PeerUnreachable[a]", ""},
-		{[]corev1.Node{hostWith("a", has("PeerUnreachable", "b: timeout")), b}, "PeerUnreachable[b]", ""},
+		{[]corev1.Node{a, cannotReach("b", "a")}, "PeerUnreachable[a]", ""},
+		{[]corev1.Node{cannotReach("a", "b"), b}, "PeerUnreachable[b]", ""},
 		{[]corev1.Node{a, hostWith("b", has("NotJoined", ""))}, "NotJoined[b]", ""},
 
 		{[]corev1.Node{hostWith("a", notReady("PicketdOutdated")), b}, "PicketdOutdated[a]", "PicketdOutdated[a]"},
 		{[]corev1.Node{hostWith("a", has("DiskPressure", "")), b}, "DiskPressure[a]", "DiskPressure[a]"},
 		{[]corev1.Node{hostWith("a", down), hostWith("b", down)}, "NodeDown[a b]", "NodeDown[b]"},
 		{[]corev1.Node{a, hostWith("b", has("PodNetworkNotReady", ""))}, "PodNetworkNotReady[b]", "PodNetworkNotReady[b]"},
-		{[]corev1.Node{a, hostWith("b", has("PeerUnreachable", "c: timeout")), c}, "PeerUnreachable[c]", "PeerUnreachable[c]"},
+		{[]corev1.Node{a, cannotReach("b", "c"), c}, "PeerUnreachable[c]", "PeerUnreachable[c]"},
 		{[]corev1.Node{a, hostWith("b", has("NotJoined", "")), c}, "NotJoined[b]", "NotJoined[b]"},
 	} {
 		if got := reasonsAndHosts(Build(Input{Nodes: tt.nodes})); got != tt.unmarked {

@@ -45,6 +45,7 @@ func Build(in Input) *Status {
 		OK:       true, DaemonSets: []DaemonSetLine{}, Problems: []Problem{}, Formats: in.Level, Fleet: in.Fleet,
 	}
 	s.addRebooting(in.Nodes)
+	s.addHold(in.Level)
 	s.addHosts(in.Nodes)
 	s.addLostDoors(in.Nodes, in.Host)
 	s.addKeys(in.Nodes)
@@ -58,7 +59,7 @@ func Build(in Input) *Status {
 		s.addDaemonSet(ds.DaemonSet, ds.Why)
 		markConsequences(ds.DaemonSet, ds.Why, s.Problems[first:])
 		foldDetails(s.Problems[first:])
-		s.addUncheckedAnnotations(ds, in.Level)
+		s.addInvalidOverrides(ds)
 		s.addUnusedCNI(ds.DaemonSet, in.Nodes)
 		s.addChangedLabels(ds)
 		s.addMisscheduled(ds)
@@ -72,7 +73,7 @@ func Build(in Input) *Status {
 // Status is the health report, and the schema of `picket status -o json` and yaml.
 type Status struct {
 	metav1.TypeMeta `json:",inline"`
-	Fleet           string          `json:"fleet,omitempty"` // its name; agents of earlier releases do not report it
+	Fleet           string          `json:"fleet,omitempty"` // its name
 	OK              bool            `json:"ok"`              // there are no problems
 	Hosts           HostCounts      `json:"hosts"`
 	DaemonSets      []DaemonSetLine `json:"daemonSets"`
@@ -82,7 +83,7 @@ type Status struct {
 	Rebooting []RebootingHost `json:"rebooting,omitempty"`
 	// Formats are the releases of picketd in the fleet and the level of formats that they share.
 	Formats *fleetlevel.Status `json:"formats,omitempty"`
-	// Doors is nil if the agent is of an earlier release, which does not report doors.
+	// Doors is nil if no Node says whether it is a door.
 	Doors *DoorStatus `json:"doors,omitempty"`
 	// Images lists the images that the fleet would lose with a single host.
 	Images []ImageAtRisk `json:"imagesAtRisk,omitempty"`
@@ -92,7 +93,7 @@ type Status struct {
 	Misscheduled []Misscheduled `json:"misscheduled,omitempty"`
 	// RangeOverlaps lists the pod ranges that overlap another network without a known harm. It does not affect OK.
 	RangeOverlaps []RangeOverlap `json:"podRangeOverlaps,omitempty"`
-	// Unprotected is set if no DaemonSet has picket.io/protect, although the fleet could use it. It does not affect OK.
+	// Unprotected is set if no DaemonSet has picket.io/protect. It does not affect OK.
 	Unprotected bool `json:"unprotected,omitempty"`
 	// Prune lists the objects that are in no manifest file any more; nil if there are none. It does not affect OK.
 	Prune *prune.Result `json:"prune,omitempty"`

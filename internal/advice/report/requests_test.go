@@ -8,16 +8,17 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 func TestRefusedRequestsAreOneProblemForEachDaemonSet(t *testing.T) {
 	nodes := make([]corev1.Node, 2)
-	for i, message := range []string{"DaemonSet logs/shipper: list pods\nPod default/bare: get nodes", "DaemonSet logs/shipper: watch pods\nfurther pods"} {
-		nodes[i].Name = fmt.Sprint("host-", i)
-		nodes[i].Status.Conditions = []corev1.NodeCondition{
-			{Type: corev1.NodeReady, Status: corev1.ConditionTrue},
-			{Type: condition.PodRequestsRefused.Type, Status: corev1.ConditionTrue, Message: message},
-		}
+	for i, findings := range [][]finding.Finding{
+		{{Namespace: "logs", DaemonSet: "shipper", Message: "list pods"}, {Namespace: "default", Pod: "bare", Message: "Pod default/bare: get nodes"}},
+		{{Namespace: "logs", DaemonSet: "shipper", Message: "watch pods"}, {Message: "further pods"}},
+	} {
+		nodes[i] = hostWith(fmt.Sprint("host-", i), corev1.NodeCondition{Type: condition.PodRequestsRefused.Type, Status: corev1.ConditionTrue})
+		setFindings(&nodes[i], condition.PodRequestsRefused, findings...)
 	}
 	var got []string
 	for _, p := range Build(Input{Nodes: nodes}).Problems {

@@ -52,7 +52,7 @@ func IsHalted(ds *appsv1.DaemonSet) bool {
 	return ds.Status.ObservedGeneration >= ds.Generation && statusof.IsHalted(ds.Status)
 }
 
-// IsStalled reports whether an update has failed, and picket takes no further step. Agents up to 1.1.0 do not report that for a halt.
+// IsStalled reports whether an update has failed, and picket takes no further step.
 func IsStalled(ds *appsv1.DaemonSet) bool {
 	return ConditionOf(ds, reasons.Stalled).Status == corev1.ConditionTrue
 }

@@ -29,14 +29,13 @@ const maxHosts = 5;
 
 /**
  * problemList returns a section even if it is empty, so that the elements after it keep their position and their focus.
- * @param {{problems: Problem[], notes: Note[], warning?: string}} summary
+ * @param {{problems: Problem[], notes: Note[]}} summary
  * @param {boolean} expanded whether the user has removed the limit of the height
  */
-export function problemList({ problems, notes, warning }, expanded) {
+export function problemList({ problems, notes }, expanded) {
   const all = [problems.length > 0 && count(problems.length, "problem"), notes.length > 0 && count(notes.length, "note")].filter(Boolean).join(" and ");
-  return h("section", { class: expanded ? "problems expanded" : "problems", "aria-label": "Problems and notes", hidden: !all && !warning },
+  return h("section", { class: expanded ? "problems expanded" : "problems", "aria-label": "Problems and notes", hidden: !all },
     h("ul", { tabindex: 0 },
-      warning && h("li", { class: "warning" }, h("strong", {}, "Warning: "), warning),
       problems.slice(0, maxProblems).map(problem),
       problems.length > maxProblems && h("li", {}, `${many(problems.length - maxProblems)} more problems are not shown.`, command("picket status -o yaml")),
       notes.map((n) => h("li", { class: "notice" }, h("p", {}, h("strong", {}, "Note: "), withTimes(n.message, n.times)), n.command && command(n.command)))),

@@ -58,7 +58,7 @@ func Of(message string, cause Cause) []Finding {
 	return []Finding{{Message: message, Cause: cause}}
 }
 
-// Message returns the message of a condition: one line for each finding. Clients of earlier releases parse the prefixes.
+// Message returns the message of a condition: one line for each finding.
 func Message(findings ...Finding) string {
 	lines := make([]string, len(findings))
 	for i, f := range findings {

@@ -71,7 +71,6 @@ const (
 	NotEncrypted          = "NotEncrypted"
 	OtherAuthorities      = "OtherAuthorities"
 	OtherGossipKeys       = "OtherGossipKeys"
-	SecretUnprotected     = "SecretUnprotected"
 	SecretsLocked         = "SecretsLocked"
 	StateKeyMissing       = "StateKeyMissing"
 )
@@ -113,7 +112,7 @@ const (
 	RefusedRepeatedly            = "RefusedRepeatedly"
 	RuncUsed                     = "RuncUsed"
 	SetupFailed                  = "SetupFailed"
-	UpgradeRequired              = "UpgradeRequired"
+	UpgradeIncomplete            = "UpgradeIncomplete"
 )
 
 // The agent's state.
@@ -245,7 +244,6 @@ const (
 	MostPodsFail             = "MostPodsFail"
 	NoHosts                  = "NoHosts"
 	NoRevision               = "NoRevision"
-	NoWaves                  = "NoWaves"
 	NotAvailable             = "NotAvailable"
 	NotExcluded              = "NotExcluded"
 	OnDelete                 = "OnDelete"
@@ -277,8 +275,6 @@ const (
 	WaveHeld                 = "WaveHeld"
 	WaveNotBegun             = "WaveNotBegun"
 	WaveNotFailed            = "WaveNotFailed"
-	WaveNotRestored          = "WaveNotRestored"
-	WaveRestored             = "WaveRestored"
 	WaveStuck                = "WaveStuck"
 	WindowClosed             = "WindowClosed"
 )
@@ -299,7 +295,6 @@ const (
 	AwaitingTurn   = "AwaitingTurn"
 	Before         = "Before"
 	Halted         = "Halted"
-	Quiet          = "Quiet"
 	Raising        = "Raising"
 	Returned       = "Returned"
 	Stranger       = "Stranger"

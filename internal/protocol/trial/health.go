@@ -1,6 +1,6 @@
 package trial
 
-// Health is a set of facts about a host's pod of any revision, from fleet level 10. The bits are sent. A pod without trouble has none, except
+// Health is a set of facts about a host's pod of any revision. The bits are sent. A pod without trouble has none, except
 // RestoredFailed, Routine and Compared.
 type Health uint8
 

@@ -2,7 +2,7 @@ package trial
 
 import "time"
 
-// Report is what a host sends about its attempt of the current revision, from fleet level 9. It is zero for a pod that has started and
+// Report is what a host sends about its attempt of the current revision. It is zero for a pod that has started and
 // stayed available, so a good update sends no further status.
 type Report struct {
 	// Proven is set if the revision has been available on the host, although it is not available now.

@@ -18,7 +18,7 @@ func LongContainerID(pod *corev1.Pod, name string, attempt int) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// ShortContainerID returns the ID that is used at fleet level 0. Older releases find their containers only by this ID.
+// ShortContainerID returns the ID that a container has got at fleet level 0. Such a container may still run.
 func ShortContainerID(pod *corev1.Pod, name string, attempt int) string {
 	return fmt.Sprintf("%s-%s-%d", pod.UID, name, attempt)
 }

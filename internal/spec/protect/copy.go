@@ -37,7 +37,7 @@ type Copy struct {
 	Adopted uint64
 	// Lost is set if the fleet's ConfigMap no longer supplies the Values, although no user has turned protection off.
 	Lost string
-	// Returned is set once a door has returned to a change that was rolled back, until a user changes the revision. It needs fleet level 10.
+	// Returned is set once a door has returned to a change that was rolled back, until a user changes the revision.
 	Returned bool
 	Placement
 }

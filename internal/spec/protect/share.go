@@ -40,16 +40,6 @@ func ParseShare(wave string) (Share, error) {
 	return Share{Hosts: n}, nil
 }
 
-// HasShare reports whether a value of Waves has a Share. Releases below fleet level 9 cannot parse it.
-func HasShare(waves string) bool {
-	for wave := range strings.SplitSeq(waves, ";") {
-		if share, _ := ParseShare(wave); share != (Share{}) {
-			return true
-		}
-	}
-	return false
-}
-
 // CanaryCount returns the number of hosts that a door has to choose for the first wave of a DaemonSet; 0 if the wave has a selector.
 func CanaryCount(annotations map[string]string) int {
 	first, _, _ := strings.Cut(Get(annotations, Waves), ";")

@@ -28,8 +28,6 @@ import (
 type Fleet struct {
 	// Node returns the Node of a host; nil if there is none.
 	Node func(host string) *corev1.Node
-	// Outdated reports whether a host runs an earlier release, which might ignore fields of the pod.
-	Outdated func(host string) bool
 	// Pods returns the pods that use the resources and ports of a host, with their defaults.
 	Pods func(*corev1.Node) []*corev1.Pod
 }
@@ -114,8 +112,6 @@ func (f Fleet) misfit(d demand, node *corev1.Node) string {
 		return "node(s) were unschedulable"
 	case found:
 		return fmt.Sprintf("node(s) had untolerated taint {%s: %s}", taint.Key, taint.Value)
-	case f.Outdated(node.Name):
-		return "node(s) ran an earlier release of picketd"
 	case len(d.requests) == 0 && len(d.ports) == 0:
 		return ""
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/runtime"
-	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // trialHost is a host whose only container follows a timeline.
@@ -167,7 +166,7 @@ func (m *trialRun) observe(h *trialHost) {
 	if p != h.process {
 		m.noteWorking(h, false)
 		if h.process != nil {
-			h.Fake.SetLayer(runtimetest.ShortID(h.process.config.ID), 0)
+			h.Fake.SetLayer(h.process.config.ID, 0)
 		}
 		h.process = p
 		if p != nil {
@@ -232,7 +231,7 @@ func (m *trialRun) act(h *trialHost) {
 	}
 	if e, overflows := active[doesOverflow]; overflows && (e.length > instant || time.Since(p.began) >= instant) { // not the successor too
 		h.tenure.addCause(trialCause{reason: "Evicted"})
-		h.Fake.SetLayer(runtimetest.ShortID(p.config.ID), 1<<30)
+		h.Fake.SetLayer(p.config.ID, 1<<30)
 	}
 	e, exits := active[doesExit]
 	if exits && time.Since(p.began) >= instant {

@@ -3,7 +3,6 @@ package pruner
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -29,15 +28,10 @@ const (
 	maxParallel = 16
 )
 
-var errOutdated = errors.New("the door does not serve its inventory")
-
 // listDoors returns the doors that have not left the fleet, with an Error for those that are known to be down. announced reports whether
-// one of them has dropped objects. Below the fleet level of pruning, it returns only this host. It runs in the loop.
-func (p *Pruner) listDoors(enabled bool) (doors []prune.Door, announced bool) {
+// one of them has dropped objects. It runs in the loop.
+func (p *Pruner) listDoors() (doors []prune.Door, announced bool) {
 	doors = []prune.Door{{Name: p.Node.Name}}
-	if !enabled {
-		return doors, false
-	}
 	for _, s := range p.Fleet.Doors().Except(p.Node.Name) {
 		door := prune.Door{Name: s.Node}
 		if !s.Alive {
@@ -66,7 +60,7 @@ func (p *Pruner) askDoors(ctx context.Context, doors []prune.Door, rescan bool) 
 			group.Go(func() error {
 				var err error
 				door.Inventory, err = p.fetchInventory(ctx, door.Name, rescan)
-				door.Outdated, door.Error = errors.Is(err, errOutdated), nodes.MessageOf(err)
+				door.Error = nodes.MessageOf(err)
 				return nil
 			})
 		}
@@ -80,10 +74,7 @@ func (p *Pruner) fetchInventory(ctx context.Context, door string, rescan bool) (
 	}
 	inventory, path := &prune.Inventory{}, fmt.Sprintf("%s?%s=%t", PathInventory, prune.ParamRescan, rescan)
 	err := p.Fleet.Call(ctx, door, fleet.Request{Method: http.MethodPost, Path: path, Into: inventory, MaxBytes: decodelimit.Collection.Bytes})
-	switch {
-	case fleet.HasStatus(err, http.StatusBadRequest): // how earlier releases refuse an unknown route
-		return nil, errOutdated
-	case err != nil:
+	if err != nil {
 		return nil, err
 	}
 	return inventory, nil

@@ -12,7 +12,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/host/hosts"
@@ -97,7 +96,7 @@ func (p *Pruner) ForgetMoved(ctx context.Context) {
 	}
 	var doors []prune.Door
 	err := p.Do(ctx, func() error {
-		doors, _ = p.listDoors(fleetlevel.Level7.EnabledAt(p.Fleet.Level()))
+		doors, _ = p.listDoors()
 		return nil
 	})
 	if err != nil {
@@ -111,11 +110,11 @@ func (p *Pruner) ForgetMoved(ctx context.Context) {
 
 // attempt asks the doors once, decides, and deletes the objects unless it is a dry run or is blocked.
 func (p *Pruner) attempt(ctx context.Context, r prune.Request, quiet time.Duration) (prune.Result, error) {
-	in := prune.Input{Enabled: fleetlevel.Level7.EnabledAt(p.Fleet.Level()), AllowEmpty: r.AllowEmpty, Quiet: quiet}
+	in := prune.Input{AllowEmpty: r.AllowEmpty, Quiet: quiet}
 	result, announced := prune.NewResult(), false
 	result.DryRun = r.DryRun
 	err := p.Do(ctx, func() error {
-		in.Doors, announced = p.listDoors(in.Enabled)
+		in.Doors, announced = p.listDoors()
 		return p.CheckWritable(core.AnyKey)
 	})
 	if err != nil {

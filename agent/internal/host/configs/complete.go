@@ -8,7 +8,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -20,7 +19,7 @@ import (
 const sameChangeWithin = time.Minute
 
 // completeHistory gives each stored revision the contents that its pods have read so far, where it lists none: the revision is older than the
-// annotation, than the fleet level, or than a required ConfigMap. It records the ConfigMaps whose contents of that time are unknown.
+// annotation, than snapshots, or than a required ConfigMap. It records the ConfigMaps whose contents of that time are unknown.
 func (b *Binding) completeHistory(undo bool) {
 	for i, r := range b.History {
 		isCurrent := i == len(b.History)-1
@@ -64,9 +63,7 @@ func (b *Binding) completeHistory(undo bool) {
 			}
 		}
 		metav1.SetMetaDataAnnotation(&r.ObjectMeta, revisionmeta.AnnotationContents, contents.String())
-		if fleetlevel.Level9.EnabledAt(b.tx.Level) {
-			markUnknown(r, unknown)
-		}
+		markUnknown(r, unknown)
 	}
 }
 

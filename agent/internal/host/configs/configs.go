@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -85,18 +84,10 @@ func (t Transaction) read(s objects.Snapshot) (*corev1.ConfigMap, bool) {
 	return data, err == nil // the pods that need the snapshot report the error
 }
 
-// StoredAs returns the snapshot that a door writes for s at the fleet's level.
-func (t Transaction) StoredAs(s objects.Snapshot) objects.Snapshot {
-	if fleetlevel.Level9.EnabledAt(t.Level) {
-		return s.Shared()
-	}
-	return s
-}
-
 // IsPresent reports whether all hosts have a snapshot, or will get it from the transaction. They may have deleted a stored snapshot that no
 // stored DaemonSet lists.
 func (t Transaction) IsPresent(s objects.Snapshot) bool {
-	key := t.StoredAs(s).Key()
+	key := s.Shared().Key()
 	if slices.ContainsFunc(t.Writes, func(w cluster.Write) bool { return w.Key == key }) {
 		return true
 	}
@@ -104,7 +95,7 @@ func (t Transaction) IsPresent(s objects.Snapshot) bool {
 		return false
 	}
 	ds, _ := t.Store.Get(objects.WorkloadKey(s.DaemonSet))
-	return s.IsListedIn(ds.Body) || t.StoredAs(s).IsListedBy(t.Store.All())
+	return s.IsListedIn(ds.Body) || s.Shared().IsListedBy(t.Store.All())
 }
 
 // MissingSnapshots returns the writes of the snapshots that a version of a DaemonSet lists, and that other hosts may lack.
@@ -117,7 +108,7 @@ func (t Transaction) MissingSnapshots(ds *appsv1.DaemonSet, history []*appsv1.Co
 		if !ok {
 			continue // another door may have it; otherwise the pods that need it report the error
 		}
-		s = t.StoredAs(s)
+		s = s.Shared()
 		stored, _ := t.Get(s.Key())
 		parent, _ := t.Get(s.BirthKey())
 		w, err := s.Write(data, parent.Version.Generation, stored.Version, author)

@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/spec/protect"
@@ -53,7 +52,7 @@ func (b *Binding) followsSecret(entry string) bool {
 		return follows
 	}
 	switch o, stored := b.tx.Get(objects.Key(b.refOf(entry))); {
-	case !protect.IsOn(b.DaemonSet.Annotations), !fleetlevel.Level9.EnabledAt(b.tx.Level):
+	case !protect.IsOn(b.DaemonSet.Annotations):
 	case !stored || o.Deleted:
 		follows = true
 	case o.Withheld:

@@ -6,7 +6,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
@@ -19,7 +18,7 @@ import (
 func (m *Manager) NodeEntry(name string) *nodes.Node {
 	n, ok := m.Nodes[name]
 	if !ok {
-		n = &nodes.Node{Name: name, Guarded: m.Fleet.IsProtected()}
+		n = &nodes.Node{Name: name, Guarded: m.Fleet.GuardsLabels()}
 		m.Nodes[name] = n
 	}
 	return n
@@ -92,7 +91,7 @@ func (m *Manager) healthOf(n *nodes.Node) nodes.Health {
 		return m.Status
 	}
 	member := m.Members[name]
-	unknown := nodes.Unknown{Since: member.Since, Tainted: fleetlevel.Level6.EnabledAt(m.Fleet.Level())}
+	unknown := nodes.Unknown{Since: member.Since}
 	if !member.Alive {
 		unknown.ShutDownAt = shutdownOf(m.Fleet.Statuses, name)
 		reason, message := whyUnreachable(member, unknown.ShutDownAt)

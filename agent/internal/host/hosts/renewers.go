@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -46,9 +45,6 @@ func (m *Manager) HasRenewer() bool {
 // An unreachable managed host does not count: it fetches ca.crt when it returns. Nor does a plain host that joined with a token, whatever it
 // reports: it fetches ca.crt too, and the holder of a token must not be able to stop renewals.
 func (m *Manager) TrustedByAll(authority string) error {
-	if !m.Fleet.IsProtected() {
-		return fmt.Errorf("certificates are not renewed until the upgrade is finished (level %d); see picket status", fleetlevel.Guarded)
-	}
 	var missing []string
 	for name, n := range m.Nodes {
 		follows := n.Report.Certificates.ManagedKey != "" && n != m.Node && !m.Members[name].Alive

@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -87,7 +86,7 @@ func (m *Manager) ApplyReport(name string) {
 // SetProblem publishes a condition of this host to all hosts. An empty message removes the condition. Findings are needed only if the
 // health report must know more than the type of the condition.
 func (m *Manager) SetProblem(row condition.Row, reason, message string, findings ...finding.Finding) {
-	if message == "" || (len(findings) > 0 && !fleetlevel.Level8.EnabledAt(m.Fleet.Level())) {
+	if message == "" {
 		findings = nil
 	}
 	all := m.Node.Report.Problems
@@ -107,30 +106,20 @@ func (m *Manager) SetProblem(row condition.Row, reason, message string, findings
 	m.SaveReport()
 }
 
-// SetPodRangeOverlap sets or, with "", removes the note about this host's pod range. It is not a condition, because earlier releases
-// treat every condition as a problem.
+// SetPodRangeOverlap sets or, with "", removes the note about this host's pod range. It is not a condition, because it is no problem.
 func (m *Manager) SetPodRangeOverlap(message string) {
-	changed := m.Node.Report.PodRangeOverlap != message
-	if changed {
-		m.Node.Report.PodRangeOverlap = message
-		m.PublishNode(m.Node)
+	if m.Node.Report.PodRangeOverlap == message {
+		return
 	}
-	if changed || message != "" { // the fleet level may have risen
-		m.SaveReport()
-	}
+	m.Node.Report.PodRangeOverlap = message
+	m.PublishNode(m.Node)
+	m.SaveReport()
 }
 
 // SaveReport writes this host's Report if it differs from the stored one.
 func (m *Manager) SaveReport() {
 	m.nextReport, m.ReportErr, m.Node.Report.Pods = time.Time{}, nil, m.extraPods()
-	report := m.Node.Report
-	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
-		report.CNI, report.Reboot = nil, nodes.RebootReport{}
-	}
-	if !fleetlevel.Level11.EnabledAt(m.Fleet.Level()) {
-		report.PodRangeOverlap = ""
-	}
-	w, err := report.Write(m.Node.Name)
+	w, err := m.Node.Report.Write(m.Node.Name)
 	if err == nil {
 		if o, ok := m.Store.Get(w.Key); ok && o.Version.Hash == w.Hash && string(o.Body) == string(w.Body) {
 			return

@@ -3,7 +3,6 @@ package hosts
 import (
 	"context"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 )
@@ -17,7 +16,7 @@ func (m *Manager) sendStatus(s nodes.Status) {
 // it was saved. The status does not need the disk.
 func (m *Manager) SetStorageError(err error) {
 	status := m.Status.WithStorageError(nodes.MessageOf(err), m.Now())
-	if sent := m.sentStatus.Load(); fleetlevel.Level6.EnabledAt(m.Fleet.Level()) && (sent == nil || status != *sent || status != m.Status) {
+	if sent := m.sentStatus.Load(); sent == nil || status != *sent || status != m.Status {
 		m.ChangeStatus(func(s *nodes.Status) { *s = status })
 	}
 }
@@ -32,7 +31,7 @@ func (m *Manager) ReportStall(ctx context.Context, err error, usedByLoop bool) {
 	ctx, cancel := context.WithTimeout(ctx, core.StallTimeout)
 	defer cancel()
 	blocked := m.Do(ctx, func() error { m.SetStorageError(err); return nil }) != nil
-	if sent := m.sentStatus.Load(); blocked && sent != nil && fleetlevel.Level6.EnabledAt(m.Fleet.Level()) {
+	if sent := m.sentStatus.Load(); blocked && sent != nil {
 		m.sendStatus(sent.WithStorageError(err.Error(), m.Now()))
 	}
 }

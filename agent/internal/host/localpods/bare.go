@@ -130,7 +130,7 @@ func (m *Manager) releaseDebugContainers(h *pods.Pod, now time.Time) {
 				continue
 			}
 			m.Events.Record(events.ReferenceTo("v1", "Pod", h.Pod), corev1.EventTypeWarning, reasons.ContentNotReceived, fmt.Sprintf(
-				"%s has not received %s for the container %s: run picket debug through a door, after any upgrade is finished", m.Node.Name, missing[0], c.Name))
+				"%s has not received %s for the container %s: run picket debug through a door", m.Node.Name, missing[0], c.Name))
 		}
 		delete(h.DebugDeadlines, c.Name)
 		h.Worker.Join(*c.DeepCopy())

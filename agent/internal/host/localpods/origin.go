@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
@@ -99,7 +98,7 @@ func warnOfMissingKeys(env *core.Env, p *corev1.Pod) {
 
 // UpdateCopied updates Report.Copied, and reports whether the copied values have changed.
 func (m *Manager) UpdateCopied() bool {
-	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) || m.copiedAt == m.Pods.Changes {
+	if m.copiedAt == m.Pods.Changes {
 		return false
 	}
 	m.copiedAt = m.Pods.Changes

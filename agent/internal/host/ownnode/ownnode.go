@@ -13,7 +13,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/events"
@@ -54,11 +53,6 @@ func New(env *core.Env, hosts *hosts.Manager) *Manager {
 
 // Write executes a write that has a NodeChange, and returns the Node.
 func (m *Manager) Write(w api.Write) (api.Object, error) {
-	if level := m.Fleet.Level(); !fleetlevel.Level7.EnabledAt(level) {
-		return nil, apierrors.NewForbidden(nodes.Resource, w.Name, fmt.Errorf(
-			"pods cannot write their Node until the upgrade is finished (this needs level %d, and the fleet is at level %d): upgrade all hosts, then "+
-				"run picket finish-upgrade", fleetlevel.Level7, level))
-	}
 	writer := nodes.Owner{Daemon: events.DaemonOf(w.Pod), Pod: w.Pod.UID}
 	before := m.Node.Report.Daemons
 	after, err := edit{NodeChange: w.NodeChange, node: w.Name, writer: writer, present: m.presentOwners(), now: m.Now()}.applyTo(before)

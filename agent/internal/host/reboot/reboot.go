@@ -10,7 +10,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -48,7 +47,6 @@ type Manager struct {
 	system    systemWatch
 	pending   *request
 	requested types.UID // the Job for which systemd was asked in this boot
-	published bool      // the stored Report has been written at a fleet level that includes Report.Reboot
 }
 
 // request is a reboot that waits for RequestDelay.
@@ -185,10 +183,6 @@ func (m *Manager) setRequested(job types.UID) error {
 
 // RunDue updates the marks, and passes a request to systemd when it is due. It returns how long the loop may sleep.
 func (m *Manager) RunDue(_ context.Context, now time.Time) time.Duration {
-	if m.machine != nil && !m.published && fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
-		m.published = true
-		m.hosts.SaveReport()
-	}
 	sleep := min(m.updateMarks(now), m.inspectSystem(now))
 	switch r := m.pending; {
 	case r == nil || r.inspecting:

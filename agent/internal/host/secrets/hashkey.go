@@ -5,6 +5,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
@@ -19,7 +20,8 @@ const lostAfter = 30 * time.Second
 // EnsureHashKey writes objects.HashKey if the fleet has none. It returns false if it must be retried soon.
 func (m *Manager) EnsureHashKey() bool {
 	o, exists := m.Store.Get(objects.HashKey)
-	if (exists && !m.lacksContent(o.Key)) || !m.Fleet.IsProtected() || m.CheckWritable(core.AnyKey) != nil {
+	awaitsLevel := m.Fleet.StoredLevel() < fleetlevel.Lowest // the door that founds a fleet writes its key
+	if (exists && !m.lacksContent(o.Key)) || awaitsLevel || m.CheckWritable(core.AnyKey) != nil {
 		return true
 	}
 	if (exists && !m.IsContentLost(o.Key)) || !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {

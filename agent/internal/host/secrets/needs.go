@@ -12,7 +12,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/configs"
@@ -117,10 +116,7 @@ func (m *Manager) keysToRestore(name types.NamespacedName, d *specs.Entry) []str
 
 // refsOf returns the ConfigMaps and Secrets of the next pod of a DaemonSet or Job on this host.
 func (m *Manager) refsOf(d *specs.Entry) []manifest.Ref {
-	spec := d.SpecFor(m.Node.Current)
-	if fleetlevel.Level8.EnabledAt(m.Fleet.Level()) { // an older door would not send the Secrets of a ServiceAccount
-		spec = podspec.WithAccountSecrets(objects.Accounts{Cache: m.Cache}, d.Object.Namespace, spec)
-	}
+	spec := podspec.WithAccountSecrets(objects.Accounts{Cache: m.Cache}, d.Object.Namespace, d.SpecFor(m.Node.Current))
 	return manifest.PodRefs(d.Object.Namespace, spec)
 }
 
@@ -205,7 +201,8 @@ func (m *Manager) AwaitContents(d *specs.Entry, now time.Time) (until time.Time)
 	return d.ContentsMissingSince.Add(contentsTimeout)
 }
 
-// BeginProtection schedules the removal of the contents that this host does not need, and the encryption of the others.
+// BeginProtection is for a fleet from the first release. It schedules the removal of the contents that this host does not need, and the
+// encryption of the others.
 func (m *Manager) BeginProtection() { m.nextDrop, m.needsEncryption = m.Now().Add(dropAfter), true }
 
 // InvalidateNeeds records that the DaemonSets, pods or labels of this host have changed.

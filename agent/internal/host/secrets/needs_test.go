@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/localpods"
@@ -37,7 +38,7 @@ func TestWhenAHostNeedsASecret(t *testing.T) {
 		{what: "a retired pod", pods: pods.Index{"1": {Record: pods.Record{Pod: pod, Retired: true}}}},
 	} {
 		m := &Manager{
-			Env:       &core.Env{Fleet: &fleet.Connection{}, Node: &nodes.Node{Current: &corev1.Node{}}},
+			Env:       &core.Env{Fleet: &fleet.Connection{}, Cache: api.NewCache(func() uint64 { return 1 }), Node: &nodes.Node{Current: &corev1.Node{}}},
 			specs:     &specs.Manager{Entries: map[types.NamespacedName]*specs.Entry{{Namespace: "default", Name: "web"}: &c.entry}},
 			localPods: &localpods.Manager{Pods: &pods.Set{ByUID: c.pods}},
 		}

@@ -11,9 +11,8 @@ import (
 // Resolving is a door's progress with the tags of the current revision.
 type Resolving struct {
 	Revision   string
-	Since      time.Time       // when the revision was first seen, or the last attempt ended
-	Pause      time.Duration   // before the next retry
-	Doubted    map[string]bool // by reference, see tags.tagState
+	Since      time.Time     // when the revision was first seen, or the last attempt ended
+	Pause      time.Duration // before the next retry
 	InProgress bool
 	Done       bool // all digests are final, and have worked on a host
 }

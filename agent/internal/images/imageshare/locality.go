@@ -14,7 +14,7 @@ type locality struct {
 // wholeFleet is the largest locality of every host.
 var wholeFleet = locality{distance: len(distanceThresholds)}
 
-// localitiesOf returns the localities of a host, the smallest first. Older releases report no neighbours.
+// localitiesOf returns the localities of a host, the smallest first.
 func localitiesOf(neighbours []string) (list []locality) {
 	for i, name := range neighbours[:min(len(neighbours), len(distanceThresholds))] {
 		list = append(list, locality{i, name})

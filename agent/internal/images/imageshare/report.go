@@ -13,7 +13,7 @@ type report struct {
 	Number  uint64 `json:"number"`  // sequence number in the session; outdated reports are ignored
 	Zone    string `json:"zone,omitempty"`
 	Arch    string `json:"arch,omitempty"` // hosts of another architecture need other blobs
-	// Near has the host's neighbours; older releases leave it out.
+	// Near has the host's neighbours.
 	Near []string `json:"near,omitempty"`
 
 	Have   []string  `json:"have,omitempty"`   // blobs of the image that the host has
@@ -23,7 +23,7 @@ type report struct {
 	Why    string    `json:"why,omitempty"`    // the last error from the registry
 	Known  []string  `json:"known,omitempty"`  // hosts that appear to have the image for this host's platform, the nearest first
 	Beside int       `json:"beside,omitempty"` // how many of Known are in the same localities as this host
-	// Limits are the rate limits that this host received from servers itself; older releases leave them out.
+	// Limits are the rate limits that this host received from servers itself.
 	Limits []rateLimit `json:"limits,omitempty"`
 
 	// Wait makes the request a long poll, which returns when a blob has a source, or after longPollTimeout.
@@ -46,7 +46,7 @@ type failure struct {
 // trackerResponse assigns sources to a host.
 type trackerResponse struct {
 	Sources []source `json:"sources,omitempty"`
-	// Limits are the rate limits that hosts reported for this image. They come with the sources; older releases leave them out.
+	// Limits are the rate limits that hosts reported for this image. They come with the sources.
 	Limits []rateLimit `json:"limits,omitempty"`
 	// Later is set if the tracker is overloaded: the host retries after this many seconds.
 	Later int `json:"later,omitempty"`

@@ -58,7 +58,7 @@ func (s revisionImages) describeTag(ref string) (reason, message string) {
 	case f.Unreachable:
 		return daemonset.ImagesUnreachable, "the registry of " + ref + " is unreachable" + cause
 	case isNotFound(f):
-		return daemonset.ImagesRefused, ref + daemonset.ImageNotFound + ": correct the image name or tag, push the image, or add a login if it is private"
+		return daemonset.ImagesRefused, ref + " was not found in the registry: correct the image name or tag, push the image, or add a login if it is private"
 	}
 	return daemonset.ImagesRefused, "the registry rejected the lookup of " + ref + cause
 }

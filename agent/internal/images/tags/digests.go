@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -15,7 +14,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
@@ -37,8 +35,6 @@ type digestCache struct {
 	byDaemonSet map[types.NamespacedName]objects.Images
 	changed     chan struct{} // closed at the next change
 	local       map[string]localImage
-
-	allSupport atomic.Bool // all reachable hosts support pinning, see CheckPinningSupport
 }
 
 // localImage is the recent result of a lookup in this host's containerd.
@@ -48,9 +44,7 @@ type localImage struct {
 }
 
 func newDigestCache(m *Manager) *digestCache {
-	i := &digestCache{manager: m, byDaemonSet: map[types.NamespacedName]objects.Images{}, changed: make(chan struct{}), local: map[string]localImage{}}
-	i.allSupport.Store(!fleetlevel.HostBelow6(m.KnownLevel))
-	return i
+	return &digestCache{manager: m, byDaemonSet: map[types.NamespacedName]objects.Images{}, changed: make(chan struct{}), local: map[string]localImage{}}
 }
 
 func (i *digestCache) Get(name types.NamespacedName) objects.Images {
@@ -70,11 +64,6 @@ func (i *digestCache) Set(name types.NamespacedName, images objects.Images) {
 	i.changed = make(chan struct{})
 }
 
-// IsEnabled reports whether the fleet pins tags. It does so as soon as all hosts support that.
-func (i *digestCache) IsEnabled() bool { return i.isRequired() || i.allSupport.Load() }
-
-func (i *digestCache) isRequired() bool { return fleetlevel.Level6.EnabledAt(i.manager.Fleet.Level()) }
-
 // Digest implements pod.Tags.
 func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bool) {
 	digest, known, _ = i.lookUp(p, ref)
@@ -84,16 +73,12 @@ func (i *digestCache) Digest(p *corev1.Pod, ref string) (digest string, known bo
 // lookUp returns the results of Digest, and a channel that is closed when they may have changed.
 func (i *digestCache) lookUp(p *corev1.Pod, ref string) (digest string, known bool, changed <-chan struct{}) {
 	revision := revisionOf(p)
-	if !isInTemplate(p, ref) || revision == "" || (pod.IsOfJob(p) && !i.pinsJobs()) {
+	if !isInTemplate(p, ref) || revision == "" {
 		return "", true, nil
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	digests := i.byDaemonSet[pods.Owner(p)].Of(revision)
-	if digests == nil && !i.isRequired() {
-		return "", true, nil // the revision was written while some hosts did not support pinning
-	}
-	digest, known = digests[ref]
+	digest, known = i.byDaemonSet[pods.Owner(p)].Of(revision)[ref]
 	if digest == objects.DigestPending {
 		digest, known = "", false
 	}
@@ -162,7 +147,7 @@ func (i *digestCache) AllowsLocalCopy(p *corev1.Pod, ref string) bool {
 // PrefetchLocal resolves the tags of a DaemonSet in this host's containerd, so that the loop need not wait for that when it writes the
 // DaemonSet.
 func (i *digestCache) PrefetchLocal(ctx context.Context, ds *appsv1.DaemonSet) {
-	if !i.IsEnabled() || !i.manager.Fleet.SelfIsDoor() || !i.manager.ContainerdUp.Load() {
+	if !i.manager.Fleet.SelfIsDoor() || !i.manager.ContainerdUp.Load() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, localLookupTimeout)

@@ -24,23 +24,20 @@ func TestLookUp(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, owner string
-		level       uint
 		ref, stored string
 		want        result
 	}{
-		{"pinned tag", "DaemonSet", 8, own, pinned, result{pinned, true, ""}},
-		{"before the lookup", "DaemonSet", 8, own, none, result{"", false, ""}},
-		{"during the lookup", "DaemonSet", 8, own, objects.DigestPending, result{"", false, ""}},
-		{"failed lookup", "DaemonSet", 8, own, objects.DigestUnknown, result{"", true, ""}},
-		{"fleet without pinning", "DaemonSet", 0, own, none, result{"", true, ""}},
-		{"digest", "DaemonSet", 8, byDigest, none, result{"", true, ""}},
-		{"debug container", "DaemonSet", 8, debug, pinned, result{"", true, imported}},
-		{"pinned tag", "Job", 8, own, pinned, result{pinned, true, imported}},
-		{"before the lookup", "Job", 8, own, none, result{"", false, imported}},
-		{"failed lookup", "Job", 8, own, objects.DigestUnknown, result{"", true, imported}},
-		{"fleet without pinning", "Job", 7, own, none, result{"", true, imported}},
-		{"debug container", "Job", 8, debug, pinned, result{"", true, imported}},
-		{"bare pod", "", 8, own, none, result{"", true, imported}},
+		{"pinned tag", "DaemonSet", own, pinned, result{pinned, true, ""}},
+		{"before the lookup", "DaemonSet", own, none, result{"", false, ""}},
+		{"during the lookup", "DaemonSet", own, objects.DigestPending, result{"", false, ""}},
+		{"failed lookup", "DaemonSet", own, objects.DigestUnknown, result{"", true, ""}},
+		{"digest", "DaemonSet", byDigest, none, result{"", true, ""}},
+		{"debug container", "DaemonSet", debug, pinned, result{"", true, imported}},
+		{"pinned tag", "Job", own, pinned, result{pinned, true, imported}},
+		{"before the lookup", "Job", own, none, result{"", false, imported}},
+		{"failed lookup", "Job", own, objects.DigestUnknown, result{"", true, imported}},
+		{"debug container", "Job", debug, pinned, result{"", true, imported}},
+		{"bare pod", "", own, none, result{"", true, imported}},
 	} {
 		p := &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Labels: map[string]string{appsv1.ControllerRevisionHashLabelKey: "revision"}},
@@ -50,7 +47,6 @@ func TestLookUp(t *testing.T) {
 			p.OwnerReferences = []metav1.OwnerReference{{Kind: c.owner, Name: "web", UID: "uid", Controller: ptr.To(true)}}
 		}
 		cache := newDigestCache(&Manager{Env: &core.Env{Fleet: &fleet.Connection{}}})
-		cache.manager.Fleet.RaiseLevel(c.level)
 		cache.Set(objects.Imports, objects.Images{}.WithImport(runtime.NormalImage(c.ref), imported, "door"))
 		if c.stored != none {
 			cache.Set(pods.Owner(p), objects.Images{}.With(revisionOf(p), map[string]string{own: c.stored}))

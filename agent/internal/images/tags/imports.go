@@ -19,18 +19,15 @@ func (m *Manager) RecordImports(list []runtime.ImportedImage, author string) (do
 	m.Objects.Refresh()
 	for _, image := range list {
 		text := fmt.Sprintf("%s is on %s as %s", image.Name, m.Node.Name, image.Digest)
-		switch why := m.CheckWritable(core.AnyKey); {
-		case why != nil:
+		if why := m.CheckWritable(core.AnyKey); why != nil {
 			text += "; the import is not announced to the other hosts: " + why.Error()
-		case !m.Digests.IsEnabled():
-			text += "; the import is not announced to the other hosts while an upgrade is pending (see picket status)"
-		default:
+		} else {
 			text += m.publishImport(image, author)
 		}
 		done = append(done, text)
 	}
 	for name := range m.specs.Entries {
-		m.localPods.Pods.ByUID.ImagesChanged(name) // with policy Never, or without pinning, pods find the image locally
+		m.localPods.Pods.ByUID.ImagesChanged(name) // with policy Never, pods find the image locally
 	}
 	return done
 }

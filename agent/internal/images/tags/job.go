@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/pod"
@@ -20,8 +19,6 @@ import (
 
 // The tags of a Job are pinned like those of a revision, under the Job's uid. A Job cannot be restarted with another image, so the first
 // digest of a tag is final, even if it is an import or a door's local copy that the registry has not confirmed.
-
-func (i *digestCache) pinsJobs() bool { return fleetlevel.Level8.EnabledAt(i.manager.Fleet.Level()) }
 
 // currentRevision returns the name under which objects.Images has the digests of an entry's template.
 func currentRevision(d *specs.Entry) string {

@@ -79,15 +79,13 @@ type tagState struct {
 	stored        bool   // false until the first lookup has ended
 	failure       objects.LookupFailure
 	failed        bool // failure is set
-	// doubted is true if a door below level 7 has stored the digest. Such a door stores a fallback like a confirmed digest.
-	doubted bool
 }
 
 // isNew reports whether pods wait for the first lookup.
 func (t tagState) isNew() bool { return !t.stored || t.digest == objects.DigestPending }
 
 // isFinal reports whether the digest needs no further lookup, as long as hosts can pull it.
-func (t tagState) isFinal() bool { return objects.IsDigest(t.digest) && !t.failed && !t.doubted }
+func (t tagState) isFinal() bool { return objects.IsDigest(t.digest) && !t.failed }
 
 // newLookup returns the lookup of a tag. running is the digest that the revision's pod runs on this host, if any.
 func (t tagState) newLookup(h imageHistory, running string) tagLookup {

@@ -9,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/images/imageshare"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -28,8 +27,7 @@ func (m *Manager) ImageHosts(repository string, roundTrips map[string]time.Durat
 		if name == m.Node.Name || !member.Alive || !member.Listed || member.State != cluster.RosterMember {
 			continue
 		}
-		n := m.hosts.LatestEntry(name)
-		if !fleetlevel.HostBelow6(n.Report.Level) {
+		if m.hosts.LatestEntry(name).Report.IsKnown() {
 			h.Others = append(h.Others, name)
 		}
 	}

@@ -50,16 +50,6 @@ func recordAttempt(r *specs.Resolving, now time.Time, retry bool) {
 	}
 }
 
-// doubtDigests records the digests that a door below level 7 has stored while a lookup was failing or in progress here.
-func doubtDigests(r *specs.Resolving, before, after revisionImages) {
-	for ref, digest := range after.digests {
-		_, failed := before.failures[ref]
-		if r.Doubted != nil && objects.IsDigest(digest) && (failed || (r.InProgress && !objects.IsDigest(before.digests[ref]))) {
-			r.Doubted[ref] = true
-		}
-	}
-}
-
 // tagResolver looks up the tags of one DaemonSet's current revision. Its methods run in the loop.
 type tagResolver struct {
 	manager *Manager
@@ -69,15 +59,15 @@ type tagResolver struct {
 
 // ResolveImages looks up the tags of the current revision, if this host is a door and a lookup is due.
 func (m *Manager) ResolveImages(ctx context.Context, name types.NamespacedName, d *specs.Entry, now time.Time) {
-	if d.Job != nil && (d.Job.Finish != nil || !m.Digests.pinsJobs()) {
+	if d.Job != nil && d.Job.Finish != nil {
 		return
 	}
 	revision := currentRevision(d)
-	if (!m.Digests.IsEnabled() && m.Digests.Get(name).Of(revision) == nil) || revision == "" || m.CheckWritable(core.AnyKey) != nil {
+	if revision == "" || m.CheckWritable(core.AnyKey) != nil {
 		return
 	}
 	if d.Resolving.Revision != revision {
-		d.Resolving = specs.Resolving{Revision: revision, Since: now, Pause: minRetryPause, Doubted: map[string]bool{}}
+		d.Resolving = specs.Resolving{Revision: revision, Since: now, Pause: minRetryPause}
 	}
 	if r := (tagResolver{m, name, d}); !d.Resolving.InProgress && !d.Resolving.Done {
 		if tags := r.dueTags(now); len(tags) > 0 {
@@ -90,7 +80,6 @@ func (r tagResolver) tagStates() (list []tagState) {
 	revision, images := currentRevision(r.d), r.manager.Digests.Get(r.name)
 	for ref, policy := range currentTags(r.d).Policies {
 		t := tagState{ref: ref, revision: revision, policy: policy}
-		t.doubted = policy == corev1.PullAlways && r.d.Resolving.Revision == revision && r.d.Resolving.Doubted[ref]
 		t.digest, t.stored = images.Of(revision)[ref]
 		t.failure, t.failed = images.Failures(revision)[ref]
 		list = append(list, t)
@@ -281,11 +270,8 @@ func (r tagResolver) storeResults(lookups []tagLookup) {
 			images = r.withFailure(images, h, t, q)
 		case t.needsRestart(h, q.digest):
 			moved[t.ref] = q.digest
-		default:
-			delete(r.d.Resolving.Doubted, t.ref)
-			if t.digest != q.digest || t.failed {
-				images = images.With(t.revision, map[string]string{t.ref: q.digest})
-			}
+		case t.digest != q.digest || t.failed:
+			images = images.With(t.revision, map[string]string{t.ref: q.digest})
 		}
 	}
 	if len(moved) > 0 && r.isSyncedOrOnlyMember() {

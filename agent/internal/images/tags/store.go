@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -17,24 +16,6 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
-
-// CheckPinningSupport records whether all reachable hosts support pinned tags. A host without a Report does not count. Once all hosts do,
-// the doors resolve the tags of the current revisions.
-func (m *Manager) CheckPinningSupport() {
-	if m.Digests.isRequired() {
-		return
-	}
-	all := !fleetlevel.HostBelow6(m.KnownLevel)
-	for name, member := range m.hosts.Members {
-		if n := m.hosts.NodeEntry(name); member.Alive && n != m.Node && m.hosts.InFleet(name) && n.Report.IsKnown() && fleetlevel.HostBelow6(n.Report.Level) {
-			all = false
-			break
-		}
-	}
-	if m.Digests.allSupport.Swap(all) != all && all && m.Fleet.SelfIsDoor() {
-		m.specs.PlanAll()
-	}
-}
 
 // ApplyImages applies the stored digests of a DaemonSet or Job. It ignores the digests of an earlier one with the same name.
 func (m *Manager) ApplyImages(name types.NamespacedName) error {
@@ -60,11 +41,8 @@ func (m *Manager) ApplyImages(name types.NamespacedName) error {
 	}
 	revision := currentRevision(d)
 	now, was := ImagesOfRevision(images, revision), ImagesOfRevision(before, revision)
-	if n, ok := m.hosts.Nodes[o.Origin]; ok && n != m.Node && fleetlevel.HostBelow7(n.Report.Level) && d.Resolving.Revision == revision && len(now.failures) == 0 {
-		doubtDigests(&d.Resolving, was, now)
-	}
 	d.Resolving.Done = false
-	if now.digests == nil || len(now.failures)+len(d.Resolving.Doubted) > 0 {
+	if now.digests == nil || len(now.failures) > 0 {
 		d.MarkDirty() // the revision lost against a concurrent write, or a lookup must be retried
 	}
 	if d.Job == nil && !reflect.DeepEqual(images, before) {
@@ -93,9 +71,6 @@ func (m *Manager) AddImageWrites(writes []cluster.Write) []cluster.Write {
 	for _, w := range writes {
 		ref, err := objects.RefOf(w.Key)
 		if err != nil || ref.Kind != manifest.KindDaemonSet || w.Deleted {
-			continue
-		}
-		if !m.Digests.IsEnabled() && len(m.Digests.Get(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}).Revisions) == 0 {
 			continue
 		}
 		object, b, err := m.Written.Peek(w)

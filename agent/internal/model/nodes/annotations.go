@@ -20,7 +20,7 @@ type Certificates struct {
 	Authorities []string `json:"authorities"`      // in its ca.crt
 	By          string   `json:"by,omitempty"`     // the issuer of its certificate
 	Renews      string   `json:"renews,omitempty"` // the renewing authority whose key the host has
-	// ManagedKey is the value of pki.AnnotationManagedKey. It is written from fleet level 7 on.
+	// ManagedKey is the value of pki.AnnotationManagedKey.
 	ManagedKey string `json:"managedKey,omitempty"`
 }
 

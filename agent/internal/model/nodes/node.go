@@ -103,17 +103,15 @@ type Report struct {
 	GossipKeys []string `json:"gossipKeys,omitempty"`
 	// Certificates is empty for hosts of earlier releases, and for hosts with self-generated certificates.
 	Certificates Certificates `json:"certificates,omitzero"`
-	// CNI is nil without runtime.cniConf. It is written from fleet level 7 on.
-	CNI *CNISettings `json:"cni,omitempty"`
-	// Daemons is written from fleet level 7 on.
+	// CNI is nil without runtime.cniConf.
+	CNI     *CNISettings `json:"cni,omitempty"`
 	Daemons DaemonFields `json:"daemons,omitzero"`
-	// HasDropped means that the manifest files of this door have stopped defining an existing object. It is written from fleet level 7 on.
+	// HasDropped means that the manifest files of this door have stopped defining an existing object.
 	HasDropped bool `json:"hasDropped,omitempty"`
-	// Copied has the values that the host's pods have copied from its Node, see EncodeCopied. It is written from fleet level 7 on.
+	// Copied has the values that the host's pods have copied from its Node, see EncodeCopied.
 	Copied json.RawMessage `json:"copied,omitempty"`
-	// Reboot is written from fleet level 7 on.
-	Reboot RebootReport `json:"reboot,omitzero"`
-	// PodRangeOverlap is the value of fleetinfo.AnnotationPodRangeOverlap. It is written from fleet level 11 on.
+	Reboot RebootReport    `json:"reboot,omitzero"`
+	// PodRangeOverlap is the value of fleetinfo.AnnotationPodRangeOverlap.
 	PodRangeOverlap string `json:"podRangeOverlap,omitempty"`
 }
 
@@ -131,10 +129,9 @@ func (s Report) Brief() Report {
 
 // Problem is a problem that a host reports about itself, for example with its files. Since stays when only the message changes.
 type Problem struct {
-	Reason  string      `json:"reason"`
-	Message string      `json:"message"`
-	Since   metav1.Time `json:"since"`
-	// Findings are written from fleet level 8 on.
+	Reason   string            `json:"reason"`
+	Message  string            `json:"message"`
+	Since    metav1.Time       `json:"since"`
 	Findings []finding.Finding `json:"findings,omitempty"`
 }
 
@@ -372,4 +369,12 @@ func InternalIP(addresses []corev1.NodeAddress) string {
 // Addresses returns the addresses for a Node's status.
 func Addresses(address, name string) []corev1.NodeAddress {
 	return []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address}, {Type: corev1.NodeHostName, Address: name}}
+}
+
+// declaredFeatures returns the optional kubelet features that the host implements, sorted, with Kubernetes' names.
+func (s Report) declaredFeatures() []string {
+	if !s.IsKnown() {
+		return nil
+	}
+	return []string{"RestartAllContainersOnContainerExits", "VolumeBindMountOptions"}
 }

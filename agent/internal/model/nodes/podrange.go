@@ -12,7 +12,7 @@ import (
 	"github.com/picketd/picket/cluster"
 )
 
-// PodRange is the source of spec.podCIDRs of a host's Node. Only doors write it, from fleet level 7 on. It is an object of its own, so
+// PodRange is the source of spec.podCIDRs of a host's Node. Only doors write it. It is an object of its own, so
 // that an assignment never conflicts with a user's change of the Node. A stored PodRange is never modified in memory.
 type PodRange struct {
 	// CIDRs has at most one range of each IP family.

@@ -54,7 +54,7 @@ type pressureState struct {
 
 // A Status is encoded as: format 2 | flags: 1 containerd is up, 2 going down, 4 << n pressure n, 32 outdated, 64 storage error | since,
 // then the time of each pressure, in Unix seconds | with flag 64: its time, the length of its text, the text. Later releases add flags, and
-// fields at the end; a release ignores unknown additions. The first release refuses additions, so they are not used at fleet level 0.
+// fields at the end; a release ignores unknown additions.
 const (
 	statusFormat   = 2
 	flagContainerd = 1
@@ -169,9 +169,6 @@ type Unknown struct {
 	Since           time.Time
 	// ShutDownAt is when the host announced its shutdown; zero if it did not. It is the last heartbeat of the conditions.
 	ShutDownAt time.Time
-	// Tainted adds the taint unreachable. A door of the first release would store that as a user's taint, for example on kubectl taint, so
-	// it depends on the fleet level.
-	Tainted bool
 }
 
 // Conditions returns the Node's conditions, like those of a Status.
@@ -227,7 +224,7 @@ func isDerivedTaint(t corev1.Taint) bool {
 // unreachableTaints returns the taint that Kubernetes shows on an unreachable Node. Here it is only informational: no host evaluates it.
 func (n *Node) unreachableTaints() []corev1.Taint {
 	u, ok := n.Health.(Unknown)
-	if !ok || !u.Tainted {
+	if !ok {
 		return nil
 	}
 	return []corev1.Taint{{Key: corev1.TaintNodeUnreachable, Effect: corev1.TaintEffectNoSchedule, TimeAdded: new(metav1.NewTime(u.Since))}}

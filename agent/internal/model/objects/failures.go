@@ -66,7 +66,7 @@ func (list Failures) With(f failure.Failure) Failures {
 }
 
 // Write returns the write that replaces the stored version. generation is the DaemonSet's. It omits the output of containers, which a
-// host of an earlier release sends with a cause.
+// cause may have if an earlier release has recorded it.
 func (list Failures) Write(ds types.NamespacedName, generation uint64, stored cluster.Version) (cluster.Write, error) {
 	b := failuresBody{slices.Clone(list)}
 	omitContainerText(&b)

@@ -27,7 +27,7 @@ type Snapshot struct {
 // anyDaemonSet takes the place of the DaemonSet's name in a shared snapshot.
 const anyDaemonSet = "*"
 
-// Shared returns the snapshot with the same data that all DaemonSets of the namespace use from fleetlevel.Level9 on.
+// Shared returns the snapshot with the same data that all DaemonSets of the namespace use. Only level 8 has stored others.
 func (s Snapshot) Shared() Snapshot {
 	s.DaemonSet.Name = anyDaemonSet
 	return s

@@ -40,9 +40,7 @@ func (r *recipe) Make() api.Object {
 	p.Labels, p.Annotations = r.metadata()
 	observed := p.Generation
 	if reported := r.reported; reported != nil {
-		if reported.Generation > 0 { // earlier releases report none
-			p.Generation, observed = reported.Generation, reported.Status.ObservedGeneration
-		}
+		p.Generation, observed = reported.Generation, reported.Status.ObservedGeneration
 		p.Spec.EphemeralContainers, p.Status.EphemeralContainerStatuses = reported.Spec.EphemeralContainers, reported.Status.EphemeralContainerStatuses
 	}
 	pods.IdentifyContainers(p, status.Containers, r.blueprint.imageIDs)

@@ -56,7 +56,7 @@ func (s *Set) ExtraPods() []*corev1.Pod {
 // UnstableOnNode returns the sorted names of the unstable pods that the Node has to report, because no DaemonSet's status does.
 func (s *Set) UnstableOnNode() (list []types.NamespacedName) {
 	for _, h := range s.ByUID {
-		if h.isUnstable() && (IsBare(h.Pod) || !s.UnstableInStatus) {
+		if h.isUnstable() && IsBare(h.Pod) {
 			list = append(list, types.NamespacedName{Namespace: h.Pod.Namespace, Name: h.Pod.Name})
 		}
 	}

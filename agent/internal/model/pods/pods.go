@@ -37,10 +37,6 @@ type Set struct {
 	log     *slog.Logger
 	ByUID   Index
 	ByOwner OwnerIndex
-	// UnstableInStatus means that all hosts can read a DaemonSet's status that reports an unstable pod. The first release cannot.
-	UnstableInStatus bool
-	// ContainersInStatus is the same for daemonset.Status.Containers.
-	ContainersInStatus bool
 	// Changes counts how often a pod was published or removed.
 	Changes uint64
 	// OnJobPodRemoved is called when the pod of a Job is gone. It may be nil.
@@ -231,7 +227,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 			UID: string(h.Pod.UID), Name: h.Pod.Name, Revision: revisionOf(h.Pod),
 			Config: h.Pod.Annotations[daemonset.AnnotationConfig],
 			Phase:  h.effectivePhase(), Created: h.Pod.CreationTimestamp.Time, Terminating: h.Stop != nil, Ended: h.isReplaceable(),
-			Unstable: s.UnstableInStatus && h.isUnstable(), Kept: h.Kept, Undecided: h.Compared.Undecided,
+			Unstable: h.isUnstable(), Kept: h.Kept, Undecided: h.Compared.Undecided,
 		}
 		for _, c := range h.Pod.Status.Conditions {
 			switch {
@@ -242,9 +238,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 				o.UnreadySince = c.LastTransitionTime.Time
 			}
 		}
-		if s.ContainersInStatus {
-			o.Containers = describeContainers(h.Pod, s.Config.Tags)
-		}
+		o.Containers = describeContainers(h.Pod, s.Config.Tags)
 		o.Reason = containertext.Omit(daemonset.WaitingReason(h.Pod)) // it reaches conditions, events and the history
 		o.Exit, o.Lost = h.lastExit()
 		if grace := h.Pod.DeletionGracePeriodSeconds; h.Stop != nil && grace != nil {

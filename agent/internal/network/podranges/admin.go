@@ -1,7 +1,6 @@
 package podranges
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -13,15 +12,11 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 )
-
-// ErrUpgradePending is the reason why a fleet below level 7 accepts no ranges: hosts of earlier releases would ignore them.
-var ErrUpgradePending = errors.New("pod ranges need a newer release on all hosts: upgrade them, then run: picket finish-upgrade")
 
 // CheckClusterCIDR returns an error if an object is a new ClusterCIDR that the fleet cannot use.
 func CheckClusterCIDR(h *hosts.Manager, object manifest.Object) error {
@@ -60,9 +55,6 @@ func NodeWrites(h *hosts.Manager, w api.Write, spec corev1.NodeSpec) ([]cluster.
 	texts, path := requested(spec, n.Range.Strings())
 	if slices.Equal(texts, n.Range.Strings()) {
 		return nil, nil
-	}
-	if !w.DryRun && !fleetlevel.Level7.EnabledAt(h.Fleet.Level()) {
-		return nil, apierrors.NewForbidden(nodes.Resource, w.Name, ErrUpgradePending)
 	}
 	l := newLedger(h)
 	blocks, invalid := parseRanges(path, texts)

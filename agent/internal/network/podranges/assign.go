@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/network/ipam"
@@ -44,7 +43,7 @@ type need struct {
 
 // assign is one pass of a door over all hosts.
 func (m *Manager) assign(now time.Time) {
-	if m.CheckWritable(core.AnyKey) != nil || !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
+	if m.CheckWritable(core.AnyKey) != nil {
 		m.needSince = nil
 		m.passAfter(retryAfter) // a new certificate may make this host a door
 		return

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/manifest"
@@ -14,9 +13,6 @@ import (
 // Restore returns the write that restores the PodRange of a host from a backup; the write is empty if there is nothing to do. If another
 // host has got the range since, the usual rule for conflicts decides, as if the range were assigned now.
 func Restore(h *hosts.Manager, name string, o backup.Object, options backup.Options) (w cluster.Write, _ backup.Outcome, err error) {
-	if !fleetlevel.Level7.EnabledAt(h.Fleet.Level()) {
-		return w, "", ErrUpgradePending
-	}
 	if err := o.Verify(); err != nil {
 		return w, "", err
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/host/secrets"
-	"github.com/picketd/picket/agent/internal/store/levels"
 	"github.com/picketd/picket/cluster/pki"
 )
 
@@ -16,7 +15,6 @@ type Manager struct {
 	*core.Env
 	hosts   *hosts.Manager
 	secrets *secrets.Manager
-	levels  *levels.Manager
 
 	Owner            Owner         // the fleet and the authorities that the state file belongs to
 	savedOwner       Owner         // Owner, as it is on disk
@@ -27,8 +25,8 @@ type Manager struct {
 }
 
 // New returns a Manager.
-func New(env *core.Env, hosts *hosts.Manager, secrets *secrets.Manager, levels *levels.Manager) (m *Manager, err error) {
-	m = &Manager{Env: env, hosts: hosts, secrets: secrets, levels: levels}
+func New(env *core.Env, hosts *hosts.Manager, secrets *secrets.Manager) (m *Manager, err error) {
+	m = &Manager{Env: env, hosts: hosts, secrets: secrets}
 	m.Owner, err = ReadOwner(m.Fleet.DB)
 	m.savedOwner, m.ownerIdentity, m.nextArchiveCheck = m.Owner, m.Fleet.Identity(), m.Now()
 	return m, err

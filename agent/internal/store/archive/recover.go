@@ -17,7 +17,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/signer"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
@@ -171,19 +170,13 @@ func (m *Manager) importState(a *archivedState) (taken bool) {
 		return err
 	})
 	byItself := len(a.owner.Authorities) == 0 || a.renamed
-	var refs []manifest.Ref
-	for i := range writes {
-		if byItself {
+	if byItself {
+		for i := range writes {
 			writes[i].Hash[0], writes[i].Hash[1] = 0, 0
 		}
-		ref, _ := objects.RefOf(writes[i].Key)
-		refs = append(refs, ref)
 	}
 	if err == nil {
 		err = m.Commit(writes)
-	}
-	if err == nil {
-		m.levels.WarnIfUnprotected(a.path, refs)
 	}
 	locked = slices.DeleteFunc(locked, func(key string) bool { _, known := m.Store.Get(key); return known })
 	if err == nil && len(locked) > 0 {

@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -44,9 +43,6 @@ func (m *Manager) WithClaim(path string, claim history.Claim, write func() error
 
 // AddRecords returns a transaction with the records of its changes.
 func (m *Manager) AddRecords(writes []cluster.Write) []cluster.Write {
-	if !fleetlevel.Level10.EnabledAt(m.Fleet.Level()) {
-		return writes
-	}
 	all, serial := slices.Clip(writes), m.Fleet.LastChange.Load()
 	for _, w := range writes {
 		for _, r := range m.recordsOf(w, writes) {

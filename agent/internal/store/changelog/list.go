@@ -10,7 +10,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
@@ -37,9 +36,6 @@ func (m *Manager) List(ctx context.Context) (history.List, error) {
 		return history.List{}, err
 	}
 	records, warnings := m.readRecords(stored)
-	if !fleetlevel.Level10.EnabledAt(m.Fleet.Level()) {
-		warnings = append(warnings, "the fleet records changes only after a finished upgrade. When all hosts run this release, run: picket finish-upgrade")
-	}
 	list := history.NewList(records, current)
 	list.Truncated, list.Warnings = list.Truncated || m.Fleet.LastChange.Load() > history.Limit, warnings
 	return list, nil

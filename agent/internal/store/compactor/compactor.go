@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -62,10 +61,6 @@ func (m *Manager) CompactTask() core.Task { return core.Task{Due: &m.nextCheck, 
 func (m *Manager) compact() {
 	m.nextCheck = time.Time{}
 	if m.CheckWritable(core.AnyKey) != nil || m.Now().Before(m.fullUntil) {
-		return
-	}
-	if !fleetlevel.Level7.EnabledAt(m.Fleet.Level()) {
-		m.nextCheck = m.Now().Add(retryAfter)
 		return
 	}
 	tombstones := slices.DeleteFunc(m.Store.All(), func(o cluster.Object) bool { return !isCompactable(o) })

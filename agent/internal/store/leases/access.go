@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster"
@@ -44,9 +43,6 @@ func (a *Access) Confirm() error {
 	}
 }
 
-// OpenToPods reports whether every door serves the requests of pods.
-func (a *Access) OpenToPods() bool { return fleetlevel.Level7.EnabledAt(a.env.Fleet.Level()) }
-
 // RunsAccount reports whether a DaemonSet with a service account is placed on a host.
 func (a *Access) RunsAccount(node, namespace, account string) bool {
 	return fleet.Grants{Cache: a.env.Cache, Fleet: a.env.Fleet}.RunsAccount(node, namespace, account)
@@ -58,11 +54,8 @@ func (a *Access) ServeVote(w http.ResponseWriter, _ *http.Request) {
 	_ = json.NewEncoder(w).Encode(ballot{Keeper: e.host, For: time.Since(e.since)}) // the caller asks again
 }
 
-// ask implements quorum.ask. Earlier releases do not vote, so a door that answers a ping counts until the upgrade is finished.
+// ask implements quorum.ask.
 func (a *Access) ask(ctx context.Context, door string) (since time.Time, ok bool) {
-	if !fleetlevel.Level7.EnabledAt(a.env.Fleet.Level()) {
-		return time.Time{}, a.env.Fleet.Ping(door)
-	}
 	var b ballot
 	err := a.env.Fleet.Call(ctx, door, fleet.Request{Method: http.MethodGet, Path: PathVote, Into: &b, MaxBytes: maxBallot})
 	if err != nil {

@@ -4,13 +4,10 @@ package levels
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/picketd/picket/agent/daemonset"
@@ -22,7 +19,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/agent/internal/store/signer"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
@@ -33,15 +29,20 @@ type Manager struct {
 	hosts    *hosts.Manager
 	registry *registry.Manager
 	signer   *signer.Manager
+	resume   func() // called at the end of a hold
+
+	// hasEarlierData is set if the agent has started with objects that a fleet below the lowest level has stored.
+	hasEarlierData bool
 
 	Founding       founding
 	levelReached   state.LevelReached // the level that all hosts support, while the fleet is still below it
 	nextLevelCheck time.Time          // when to check whether the fleet level can rise
 }
 
-// New returns a Manager.
-func New(env *core.Env, hosts *hosts.Manager, registry *registry.Manager, signer *signer.Manager) *Manager {
-	m := &Manager{Env: env, hosts: hosts, registry: registry, signer: signer}
+// New returns a Manager. It calls resume when a hold ends.
+func New(env *core.Env, hosts *hosts.Manager, registry *registry.Manager, signer *signer.Manager, resume func()) *Manager {
+	m := &Manager{Env: env, hosts: hosts, registry: registry, signer: signer, resume: resume}
+	m.hasEarlierData = m.isBelowLowest() && m.hasUserObjects()
 	m.Founding.manager, m.levelReached, m.nextLevelCheck = m, m.State.LevelReached(), m.Now().Add(checkInterval)
 	return m
 }
@@ -51,6 +52,7 @@ const checkInterval = time.Minute // how often a host checks whether the fleet l
 // LevelStatus returns what this host knows about the fleet level.
 func (m *Manager) LevelStatus() fleetlevel.Status {
 	s := fleetlevel.Sum(m.Fleet.Level(), hosts.Releases(m.hosts))
+	s.Hold = m.Hold
 	for _, name := range s.HeldBackBy {
 		if !m.hosts.NodeEntry(name).Report.IsKnown() {
 			s.Unreported = append(s.Unreported, name)
@@ -93,6 +95,11 @@ func DescribeHeldBack(s fleetlevel.Status) (cause, fix string) {
 func (m *Manager) checkLevel() {
 	now := m.Now()
 	m.nextLevelCheck = now.Add(checkInterval)
+	if m.isBelowLowest() {
+		m.checkLowest()
+		return
+	}
+
 	switch s := m.LevelStatus(); {
 	case s.Next <= s.Level:
 		m.saveLevelReached(state.LevelReached{})
@@ -116,12 +123,12 @@ func (m *Manager) saveLevelReached(r state.LevelReached) {
 }
 
 func levelWrites(m *Manager, level uint, author string) ([]cluster.Write, error) {
-	writes, err := m.adoptLabels(level, author)
+	writes, err := m.adoptLabels(author)
 	if err != nil {
 		return nil, err
 	}
 	id := objects.FleetID(m.Store)
-	if id == "" && fleetlevel.Level8.EnabledAt(level) { // not random: all doors, also a rebuilt one, must choose the same
+	if id == "" { // not random: all doors, also a rebuilt one, must choose the same
 		id = daemonset.UID("Fleet", m.Fleet.Identity().CertifiedBy(), m.Fleet.Settings.Name, 0)
 	}
 	w, err := objects.NewLevel(level, m.Node.Report.Info.KubeletVersion, author, id)
@@ -146,50 +153,3 @@ func (m *Manager) UpgradeFormatLevel(level uint, author string) error {
 
 // LevelTask is the next check whether the fleet level can rise.
 func (m *Manager) LevelTask() core.Task { return core.Task{Due: &m.nextLevelCheck, Run: m.checkLevel} }
-
-// adoptLabels returns the writes that preserve the restricted labels of hosts when the fleet is raised. Afterwards, restricted labels in a
-// host's configuration are ignored.
-func (m *Manager) adoptLabels(level uint, author string) (writes []cluster.Write, err error) {
-	if m.Fleet.IsProtected() || !fleetlevel.Level6.EnabledAt(level) {
-		return nil, nil
-	}
-	for _, name := range slices.Sorted(maps.Keys(m.hosts.Nodes)) {
-		n := m.hosts.FullNode(name)
-		restricted := n.RestrictedLabels()
-		if len(restricted) == 0 || !m.hosts.InFleet(name) {
-			continue
-		}
-		section := &corev1.Node{}
-		if n.Written != nil {
-			section = n.Written.DeepCopy()
-		}
-		section.TypeMeta, section.Name = metav1.TypeMeta{APIVersion: "v1", Kind: manifest.KindNode}, name
-		section.Labels = labels.Merge(section.Labels, restricted)
-		w, err := m.registry.PrepareWrite(author, section)
-		if err != nil {
-			return nil, err
-		}
-		writes = append(writes, w)
-	}
-	return writes, nil
-}
-
-// WarnIfUnprotected records a warning if Secrets were written while the fleet does not protect them. It is for writes without a client that
-// could receive the warning. source is where the objects come from.
-func (m *Manager) WarnIfUnprotected(source string, written []manifest.Ref) {
-	if m.Fleet.IsProtected() {
-		return
-	}
-	var secrets []string
-	for _, ref := range written {
-		if ref.Kind == manifest.KindSecret {
-			secrets = append(secrets, ref.String())
-		}
-	}
-	if len(secrets) == 0 {
-		return
-	}
-	if warning := m.LevelStatus().Unprotected(); warning != "" {
-		m.Warn(reasons.SecretUnprotected, fmt.Errorf("%s: wrote %s, but %s", source, objects.ListKeys(secrets), warning))
-	}
-}

@@ -59,8 +59,7 @@ type Manager struct {
 
 	turn chan struct{} // held while the fields below are used
 	evidence
-	reported   finding.Finding
-	reportedAt uint // the fleet level: the cause is published only from level 8
+	reported finding.Finding
 
 	last         lastSnapshot
 	unsaved      bool // the last snapshot may be outdated
@@ -109,9 +108,9 @@ func (m *Manager) locked(ctx context.Context, f func() error) error {
 	m.review()
 	err := f()
 	m.review()
-	now, behind, level := m.describe(m.survey(nil)), m.behindKeys(), m.Fleet.Level()
-	if (now != m.reported || (now.Cause != "" && level != m.reportedAt)) && m.Do(ctx, func() error { m.publish(now, behind); return nil }) == nil {
-		m.reported, m.reportedAt = now, level
+	now, behind := m.describe(m.survey(nil)), m.behindKeys()
+	if now != m.reported && m.Do(ctx, func() error { m.publish(now, behind); return nil }) == nil {
+		m.reported = now
 	}
 	m.waiting.Store(m.reported.Message != "" || (m.nextAsk.IsZero() && m.Fleet.SelfIsDoor() && !m.Standalone))
 	return err

@@ -16,9 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -147,10 +145,7 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options, after []cl
 		return w, "", err
 	}
 	object, b, err := objects.Read(cluster.Object{Key: o.Key, Body: o.Body})
-	if err = cmp.Or(err, m.checkLevel(ref, object), m.checkAddressesFree(object)); err != nil {
-		return w, "", err
-	}
-	if err := m.checkSnapshotLevel(fleetlevel.Level8); err != nil && len(configs.Current(b.Revisions)) > 0 {
+	if err = cmp.Or(err, m.checkAddressesFree(object)); err != nil {
 		return w, "", err
 	}
 	if is := manifest.RefOf(object); is != ref {

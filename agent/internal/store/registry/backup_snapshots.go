@@ -3,16 +3,13 @@ package registry
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/configs"
-	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
@@ -42,30 +39,18 @@ func isListedSnapshot(key string, stored []cluster.Object) bool {
 // restoreSnapshot returns the write of a missing snapshot. Its birth lies ahead, so that hosts keep it until its DaemonSet is restored.
 // after are the writes so far.
 func (m *Manager) restoreSnapshot(s objects.Snapshot, o backup.Object, after []cluster.Write) (cluster.Write, error) {
-	needed := fleetlevel.Level8
-	if s.IsShared() {
-		needed = fleetlevel.Level9
-	}
 	data := &corev1.ConfigMap{}
-	if err := cmp.Or(m.checkSnapshotLevel(needed), o.Verify(), json.Unmarshal(o.Body, data)); err != nil {
+	if err := cmp.Or(o.Verify(), json.Unmarshal(o.Body, data)); err != nil {
 		return cluster.Write{}, err
 	}
 	tx := m.transaction(after)
 	if tx.IsPresent(s) {
 		return cluster.Write{}, nil
 	}
-	s = tx.StoredAs(s)
+	s = s.Shared()
 	stored, _ := tx.Get(s.Key())
 	parent, _ := tx.Get(s.BirthKey())
 	return s.Write(data, parent.Version.Generation+1, stored.Version, o.Author)
-}
-
-// checkSnapshotLevel rejects snapshots while hosts may run a release that does not read them.
-func (m *Manager) checkSnapshotLevel(needed fleetlevel.Features) error {
-	if needed.EnabledAt(m.Fleet.Level()) {
-		return nil
-	}
-	return errors.New("snapshots of ConfigMaps cannot be restored, because " + fleetlevel.Sum(m.Fleet.Level(), hosts.Releases(m.hosts)).Unfinished())
 }
 
 // withoutDerived returns an object as another fleet would store it for the same manifests.

@@ -13,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -116,7 +115,7 @@ func (m *Manager) rankHosts(d *specs.Entry, previous []string, atLowRisk map[str
 // hostsAtLowRisk returns the hosts of a protected DaemonSet that are better canaries than a healthy host: those whose pod is failing, if at
 // most one other pod works, and otherwise the host on which the last revision has failed.
 func (m *Manager) hostsAtLowRisk(d *specs.Entry) map[string]bool {
-	if d == nil || !fleetlevel.Level10.EnabledAt(m.Fleet.Level()) || !protect.IsOn(d.Object.Annotations) {
+	if d == nil || !protect.IsOn(d.Object.Annotations) {
 		return nil
 	}
 	down, working := map[string]bool{}, map[string]bool{}

@@ -11,7 +11,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
@@ -32,8 +31,8 @@ const (
 	repeatCorrectionAfter = time.Hour
 )
 
-func (m *Manager) hasSnapshots(ds *appsv1.DaemonSet) bool {
-	return ds != nil && daemonset.RestartsOnConfig(ds) && fleetlevel.Level8.EnabledAt(m.Fleet.Level())
+func hasSnapshots(ds *appsv1.DaemonSet) bool {
+	return ds != nil && daemonset.RestartsOnConfig(ds)
 }
 
 func (m *Manager) transaction(writes []cluster.Write) configs.Transaction {
@@ -48,7 +47,7 @@ func (m *Manager) WithRevisions(writes []cluster.Write) ([]cluster.Write, error)
 	m.Written.Prune(m.Store)
 	tx := m.transaction(writes)
 	for _, d := range m.specs.Entries {
-		if !m.hasSnapshots(d.Object) || tx.Changes(manifest.RefOf(d.Object)) {
+		if !hasSnapshots(d.Object) || tx.Changes(manifest.RefOf(d.Object)) {
 			continue
 		}
 		refs := d.ConfigRefs()
@@ -167,7 +166,7 @@ func (m *Manager) checkConfigs() {
 		m.Written.Prune(m.Store)
 	}
 	for name, d := range m.specs.Entries {
-		if !m.hasSnapshots(d.Object) || m.CheckWritable(core.AnyKey) != nil {
+		if !hasSnapshots(d.Object) || m.CheckWritable(core.AnyKey) != nil {
 			continue
 		}
 		if m.Now().Sub(d.ChangedAt) < checkConfigsAfter || !m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync) {

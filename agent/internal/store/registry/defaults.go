@@ -13,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -106,12 +105,10 @@ func (m *Manager) checkDefaultsKept(deleted manifest.Ref) error {
 		errors.New("deleting it would end the protection of the fleet; if that is intended, first run: picket protect --off"))
 }
 
-func (m *Manager) copiesDefaults() bool { return fleetlevel.Level9.EnabledAt(m.Fleet.Level()) }
-
 // withDefaults returns the DaemonSet of a change with the defaults that apply to it. was is the stored DaemonSet, or nil. Concurrent
 // rollbacks and merges must be equal on all doors, so they keep their Copy.
 func (m *Manager) withDefaults(ds, was *appsv1.DaemonSet, c change) *appsv1.DaemonSet {
-	if c.merge || c.bound != nil || !m.copiesDefaults() {
+	if c.merge || c.bound != nil {
 		return ds
 	}
 	var next protect.Copy
@@ -136,9 +133,6 @@ func (m *Manager) withDefaults(ds, was *appsv1.DaemonSet, c change) *appsv1.Daem
 
 // completeCopy adds the parts of a DaemonSet's Copy that depend on whether the write begins an update.
 func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, current *appsv1.ControllerRevision, u *update, c change) {
-	if !m.copiesDefaults() {
-		return
-	}
 	next := protect.CopyOf(ds.Annotations)
 	if c.merge { // the Copy may be that of a version without the new placement
 		if was != nil && protect.IsOn(ds.Annotations) && !samePlacement(&was.Spec.Template.Spec, &ds.Spec.Template.Spec) {
@@ -229,7 +223,7 @@ func (m *Manager) followDefaults(d *specs.Entry, defaults fleetDefaults, after [
 // withDefaultsCopied adds the DaemonSets to a transaction that changes the fleet's defaults. The next change is then already protected.
 func (m *Manager) withDefaultsCopied(writes []cluster.Write) ([]cluster.Write, error) {
 	tx := m.transaction(writes)
-	if !tx.Changes(defaultsRef) || !m.copiesDefaults() {
+	if !tx.Changes(defaultsRef) {
 		return writes, nil
 	}
 	defaults := m.defaultsAfter(writes)
@@ -259,7 +253,7 @@ func (m *Manager) DefaultsTask() core.Task {
 
 func (m *Manager) checkDefaults() {
 	m.nextDefaultsCheck = time.Time{}
-	if !m.copiesDefaults() || m.CheckWritable(core.AnyKey) != nil {
+	if m.CheckWritable(core.AnyKey) != nil {
 		return
 	}
 	maps.DeleteFunc(m.updateEnds, func(name types.NamespacedName, _ updateEnd) bool { return m.specs.Entries[name] == nil })

@@ -7,7 +7,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -30,7 +29,7 @@ func (m *Manager) addHistory(b *objects.Body, ds, stored *appsv1.DaemonSet, c ch
 	switch {
 	case c.bound != nil:
 		binding = *c.bound
-	case m.hasSnapshots(ds):
+	case hasSnapshots(ds):
 		binding = m.transaction(c.after).Bind(ds, b.Revisions, c.undo)
 	default:
 		binding = configs.Unbind(ds, b.Revisions, c.undo)
@@ -98,7 +97,7 @@ func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerR
 	}
 	m.progress.RefreshView(name, d)
 	judged := daemonset.JudgeInWaves(stored, d.Object, m.progress.DecisiveStatuses(d), d.Common.Stage)
-	if fleetlevel.Level10.EnabledAt(m.Fleet.Level()) && isRestored(d.Object, stored) && !revisionmeta.WasAvailable(judged[len(judged)-1]) {
+	if isRestored(d.Object, stored) && !revisionmeta.WasAvailable(judged[len(judged)-1]) {
 		judged = stored // the failed update or an outage may have broken its pods
 	}
 	return daemonset.DeferOutcome(stored, next(judged))

@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/internal/core"
-	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -77,7 +76,7 @@ func jobCandidates(h *hosts.Manager, halfBroken map[string]bool) (members []job.
 			members = append(members, job.Candidate{Node: &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, Entry: entry.Number, Absent: true})
 			continue
 		}
-		isAway := entry.Out || (name != h.Node.Name && (!h.Members[name].Alive || halfBroken[name] || fleet.PodHosts{Fleet: h.Fleet}.IsOutdated(name)))
+		isAway := entry.Out || (name != h.Node.Name && (!h.Members[name].Alive || halfBroken[name]))
 		members = append(members, job.Candidate{
 			Node: nodes.ForPlacement(node), Entry: entry.Number, Absent: isAway || n.Ready().Status == corev1.ConditionFalse,
 		})

@@ -20,13 +20,13 @@ import (
 const maxNewerHosts = 3
 
 // NewerHosts returns the hosts that can write an object with fields that this host does not know: first the host that wrote it, then
-// others that run another release. It leaves out hosts of the first release (level 0), which would delete the fields.
+// others that run another release. An earlier release than the last is no candidate.
 func (m *Manager) NewerHosts(o cluster.Object, fields []string) *api.Newer {
 	ref, _ := objects.RefOf(o.Key)
 	own, install := m.Node.Report.Info.KubeletVersion, "the release that wrote them"
 	var hosts []string
 	for name, n := range m.hosts.Nodes {
-		if name != m.Node.Name && !fleetlevel.HostBelow6(n.Report.Level) && n.Report.Info.KubeletVersion != own && m.hosts.Members[name].Alive {
+		if name != m.Node.Name && n.Report.Level >= fleetlevel.Previous && n.Report.Info.KubeletVersion != own && m.hosts.Members[name].Alive {
 			hosts = append(hosts, name)
 		}
 	}
@@ -52,7 +52,7 @@ func (m *Manager) NewerHostsForConfig(ref manifest.Ref) *api.Newer {
 		return nil
 	}
 	for name, d := range m.specs.Entries {
-		if !m.hasSnapshots(d.Object) || !slices.Contains(d.ConfigRefs(), ref) {
+		if !hasSnapshots(d.Object) || !slices.Contains(d.ConfigRefs(), ref) {
 			continue
 		}
 		o, _ := m.Store.Get(objects.WorkloadKey(name))

@@ -8,7 +8,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/network/podranges"
@@ -66,7 +65,8 @@ func (m *Manager) deleteNode(w api.Write) error {
 		return apierrors.NewForbidden(nodes.Resource, w.Name, fmt.Errorf("a host cannot delete itself: run the command on another door, or run picket "+
 			"leave on %s", w.Name))
 	}
-	if err := m.CheckWritable(core.AnyKey); err != nil {
+	key := objects.Key(manifest.Ref{Kind: manifest.KindNode, Name: w.Name})
+	if err := m.CheckWritable(key); err != nil {
 		return apierrors.NewForbidden(nodes.Resource, w.Name, err)
 	}
 	if w.DryRun {
@@ -75,7 +75,6 @@ func (m *Manager) deleteNode(w api.Write) error {
 	if err := m.Fleet.DeleteHost(w.Name); err != nil {
 		return err
 	}
-	key := objects.Key(manifest.Ref{Kind: manifest.KindNode, Name: w.Name})
 	if o, ok := m.Store.Get(key); ok && !o.Deleted {
 		if err := m.clearNode(key, w); err != nil {
 			return err

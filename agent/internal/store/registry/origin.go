@@ -8,7 +8,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -17,7 +16,7 @@ import (
 // recordOrigin notes on the revision that a write makes current which number it had first, and which files have asked for it. before is the
 // history before the write, and after is its result.
 func (m *Manager) recordOrigin(ds *appsv1.DaemonSet, before, after []*appsv1.ControllerRevision, c change) {
-	if specs.CurrentRevision(before) == specs.CurrentRevision(after) || !fleetlevel.Level10.EnabledAt(m.Fleet.Level()) {
+	if specs.CurrentRevision(before) == specs.CurrentRevision(after) {
 		return
 	}
 	current := after[len(after)-1].DeepCopy()

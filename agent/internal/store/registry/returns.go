@@ -23,7 +23,7 @@ import (
 // protectSuccession updates ds and history, the results of a write, or refuses the write. stored is the history before it.
 func (m *Manager) protectSuccession(ds *appsv1.DaemonSet, stored, history []*appsv1.ControllerRevision, c change) error {
 	d, was, now := m.entryOf(ds), specs.CurrentRevision(stored), specs.CurrentRevision(history)
-	if d == nil || was == now || c.merge || !m.copiesDefaults() || !protect.IsOn(ds.Annotations) {
+	if d == nil || was == now || c.merge || !protect.IsOn(ds.Annotations) {
 		return nil
 	}
 	if replaced, err := specs.RevisionNamed(history, was); err == nil && d.Tentative(m.Now()) == nil {

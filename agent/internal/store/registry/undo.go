@@ -37,7 +37,7 @@ func (m *Manager) inheritOutcome(target *appsv1.ControllerRevision, b configs.Bi
 // report every accepted undo as "rolled back".
 func (m *Manager) checkUndoRestores(ds *appsv1.DaemonSet) error {
 	d := m.entryOf(ds)
-	if d == nil || !m.hasSnapshots(ds) || !revisionmeta.SameTemplate(&d.Object.Spec.Template, &ds.Spec.Template) {
+	if d == nil || !hasSnapshots(ds) || !revisionmeta.SameTemplate(&d.Object.Spec.Template, &ds.Spec.Template) {
 		return nil
 	}
 	b := m.transaction(nil).Bind(ds, d.Revisions, true)

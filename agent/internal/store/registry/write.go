@@ -16,7 +16,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/network/podranges"
@@ -54,7 +53,7 @@ func (m *Manager) WriteObject(w api.Write) error {
 		if err := podranges.CheckClusterCIDR(m.hosts, object); err != nil {
 			return err
 		}
-		if err := cmp.Or(m.checkLevel(manifest.RefOf(object), object), checkJob(m.Env, object)); err != nil {
+		if err := checkJob(m.Env, object); err != nil {
 			return err
 		}
 		writes, err := m.prepareAll(w.Author, w.Undo, object)
@@ -184,7 +183,7 @@ func (m *Manager) PrepareWrite(author string, object manifest.Object) (cluster.W
 func (m *Manager) prepare(c change) (cluster.Write, error) {
 	author, object := c.author, c.object
 	ref := manifest.RefOf(object)
-	if err := cmp.Or(m.checkLevel(ref, object), checkJob(m.Env, object)); err != nil {
+	if err := checkJob(m.Env, object); err != nil {
 		return cluster.Write{}, err
 	}
 	previous, exists := m.Store.Get(objects.Key(ref))
@@ -230,8 +229,7 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 
 // versionHash returns the hash of the version that a write creates. Usually it is the hash of the content. If the object had the same
 // content before, the hash also depends on the parent version: two users who concurrently revert their own changes arrive at the same
-// content, but are in conflict. This does not apply at fleet level 0, where hosts of the first release would see a conflict when a manifest
-// file reverts an object on all hosts at once.
+// content, but are in conflict.
 //
 // The hash of a ConfigMap or Secret is keyed (objects.HashKey), unless its content is unchanged since before the key existed: its pods must
 // not restart.
@@ -240,7 +238,7 @@ func (m *Manager) versionHash(ref manifest.Ref, previous cluster.Object, content
 		key, _ := m.Store.Get(objects.HashKey)
 		return objects.KeyedHash(key, content)
 	}
-	if had, _ := previous.Knows(cluster.Version{Hash: content}); had && fleetlevel.Level6.EnabledAt(m.Fleet.Level()) && !objects.ConfigKinds[ref.Kind] {
+	if had, _ := previous.Knows(cluster.Version{Hash: content}); had && !objects.ConfigKinds[ref.Kind] {
 		return DescentHash(content, previous)
 	}
 	return content

@@ -46,7 +46,7 @@ const ResignBefore = 7 * 24 * time.Hour
 // WatchIdentity schedules the re-signing of this host's objects when its certificate has changed, before other hosts refuse the old
 // signatures.
 func (m *Manager) WatchIdentity(now time.Time) {
-	if id := m.Fleet.Identity(); id != m.signedAs && m.Fleet.IsProtected() {
+	if id := m.Fleet.Identity(); id != m.signedAs {
 		m.signedAs, m.nextOwnResign = id, now
 	}
 }
@@ -104,7 +104,7 @@ func (m *Manager) keysToResign() []string {
 		return nil // this host's signature is no better
 	}
 	keys := m.Store.Orphans()
-	if end := m.Now().Add(ResignBefore); m.Fleet.IsProtected() && by.Expires > end.Unix() && rand.N(1+len(m.hosts.OtherReachableDoors())) == 0 {
+	if end := m.Now().Add(ResignBefore); by.Expires > end.Unix() && rand.N(1+len(m.hosts.OtherReachableDoors())) == 0 {
 		keys = append(keys, m.Store.EndingBefore(end)...)
 	}
 	slices.Sort(keys)

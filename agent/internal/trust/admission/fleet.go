@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
@@ -119,23 +118,7 @@ func (m *Manager) checkFleet() error {
 	if err := m.env.CheckWritable(core.AnyKey); err != nil {
 		return err
 	}
-	if err := m.levels.Founding.Ensure(); err != nil {
-		return err
-	}
-	// A host that has just joined has not reported its release yet.
-	older := m.hostsWith(func(n *nodes.Node) bool {
-		return n.Report.IsKnown() && !fleetlevel.Level7.EnabledAt(n.Report.Level)
-	})
-	switch level := m.env.Fleet.Level(); {
-	case len(older) > 0:
-		return fmt.Errorf("picketd on %s is too old to accept hosts that join with a token: upgrade it and run picket finish-upgrade, or remove hosts "+
-			"that no longer exist with picket delete node",
-			daemonset.Named(older))
-	case !fleetlevel.Level7.EnabledAt(level):
-		return fmt.Errorf("join tokens are not available until the upgrade is finished (level %d is required, the fleet is at level %d). Run: picket "+
-			"finish-upgrade", fleetlevel.Level7, level)
-	}
-	return nil
+	return m.levels.Founding.Ensure()
 }
 
 // checkTrust returns an error while hosts would refuse the certificates of an authority. It runs in the loop.

@@ -7,11 +7,9 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/store/levels"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 )
@@ -19,12 +17,11 @@ import (
 // Manager writes revocations. Its methods run in the agent's loop.
 type Manager struct {
 	*core.Env
-	levels *levels.Manager
 }
 
 // New returns a Manager.
-func New(env *core.Env, levels *levels.Manager) *Manager {
-	return &Manager{Env: env, levels: levels}
+func New(env *core.Env) *Manager {
+	return &Manager{Env: env}
 }
 
 // RevokeUser applies a revocation, even if it cannot be saved. It returns the revocation in effect, which may be an existing, later
@@ -59,16 +56,5 @@ func (m *Manager) checkRevocable(r pki.Revocation) error {
 	if host {
 		return apierrors.NewBadRequest(fmt.Sprintf("%s is a host, not a user. To revoke its certificate, run: picket delete node %[1]s", r.User))
 	}
-	s := m.levels.LevelStatus()
-	switch {
-	case fleetlevel.Level6.EnabledAt(s.Level):
-		return nil
-	case fleetlevel.Level6.EnabledAt(s.Next):
-		return apierrors.NewConflict(nodes.Resource, m.Node.Name, fmt.Errorf(
-			"cannot revoke certificates while the upgrade is pending (the fleet is at level %d, and revocation needs level %d). All hosts are upgraded, "+
-				"so first run: picket finish-upgrade", s.Level, fleetlevel.Guarded))
-	}
-	cause, fix := levels.DescribeHeldBack(s)
-	return apierrors.NewConflict(nodes.Resource, m.Node.Name, fmt.Errorf(
-		"cannot revoke certificates, because hosts with an earlier release would still accept them: %s. %s. Then run: picket finish-upgrade", cause, fix))
+	return nil
 }

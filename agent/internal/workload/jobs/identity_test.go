@@ -10,7 +10,6 @@ import (
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // The Job that wins does not inherit the result of the other one.
@@ -82,7 +81,7 @@ func TestJobWaitsForThePodOfItsPredecessor(t *testing.T) {
 		h := f.Hosts[0]
 		h.Apply(agenttest.TaskOf("", "", ""))
 		f.AwaitTask(h)
-		h.Fake.SetDeaf(runtimetest.ShortID(h.Task().ID))
+		h.Fake.SetDeaf(h.Task().ID)
 		agenttest.MustSucceed(t, h.Delete(objects.ResourceJobs, "default", agenttest.TaskName))
 		h.Apply(agenttest.TaskOf("", "", ""))
 		h.After(20 * time.Second)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -214,27 +213,6 @@ func TestArchivedStatesNeverCreateAJob(t *testing.T) {
 		h.After(time.Minute)
 		if !h.HasConfigMap("kept") || h.IsStored(keyOfOnce) {
 			t.Errorf("the ConfigMap is imported: %t, the Job: %t", h.HasConfigMap("kept"), h.IsStored(keyOfOnce))
-		}
-	})
-}
-
-func TestJobsNeedAFinishedUpgrade(t *testing.T) {
-	agenttest.WithFleet(t, 2, func(t *testing.T, f *agenttest.Fleet) {
-		one, text := f.Hosts[0], suspendedJob("once", "busybox:1", "")
-		f.Hosts[1].Becomes(6)
-		f.Within(time.Minute, "the older host has reported", func() bool { return len(one.Levels().Outdated()) == 1 })
-		const want = "Jobs cannot be created, because the fleet's upgrade is not finished: install this release on host-02"
-		agenttest.ExpectErrorText(t, one.TryApply(text), want)
-		_, err := one.Write(api.Write{Resource: objects.ResourceJobs, Namespace: "default", Name: "once", Object: one.Objects(text)[0], Create: true, DryRun: true})
-		agenttest.ExpectErrorText(t, err, want)
-
-		f.Hosts[1].Becomes(fleetlevel.Known)
-		f.Within(time.Minute, "all hosts are upgraded", func() bool { return one.Levels().Next == fleetlevel.Known })
-		f.Hosts[1].Becomes(6)
-		one.After(time.Minute)
-		one.Apply(text)
-		if _, body := storedOnce(one.Host); len(body.Scope.Absent) != 1 {
-			t.Errorf("after a downgrade of host-02, the Job is stored with %+v", body.Scope)
 		}
 	})
 }

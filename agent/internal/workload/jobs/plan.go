@@ -31,7 +31,7 @@ func (r *run) plan(ctx context.Context, now time.Time) {
 	case m.RemovedReason != "":
 		r.stopPods(m.RemovedReason, "", now)
 		_ = m.Fleet.SetStatus(r.StatusUnit, nil)
-	case m.OutdatedReason != "":
+	case m.OutdatedReason != "", m.Hold != nil:
 	case !r.Known:
 		r.removeOrphans(now)
 	case r.Job == nil:

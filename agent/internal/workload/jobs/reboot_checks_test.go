@@ -157,13 +157,3 @@ func TestOnlyAUnitThatStaysFailedStopsTheReboots(t *testing.T) {
 		})
 	}
 }
-
-// A host of an earlier release would reboot without the checks.
-func TestRebootChecksNeedAFinishedUpgrade(t *testing.T) {
-	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
-		h := f.Hosts[0]
-		h.Loop.Fleet.RaiseLevel(7)
-		agenttest.ExpectErrorText(t, h.TryApply(agenttest.RebootJobWith(job.RebootAlways, "picket.io/reboot-before: drained")), "picket.io/reboot-before cannot be used")
-		h.Apply(agenttest.RebootJobWith(job.RebootAlways, "note: none"))
-	})
-}

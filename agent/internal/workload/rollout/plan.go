@@ -139,11 +139,23 @@ func (m *Manager) mayPlan(name types.NamespacedName, d *specs.Entry) bool {
 	if !d.Known {
 		return false
 	}
+	// Other hosts follow other rules. This host only starts again what it has run before a reboot.
+	if m.Hold != nil {
+		return m.isUnchangedSinceStart(name, d) && !m.localPods.Pods.ByOwner.HasActive(name)
+	}
 	// The shutdown stops the pods itself, and no pod may be stopped because of outdated objects.
 	if m.hosts.Status.GoingDown || m.isBehind(name) {
 		return !m.localPods.Pods.ByOwner.HasActive(name)
 	}
 	return true
+}
+
+func (m *Manager) isUnchangedSinceStart(name types.NamespacedName, d *specs.Entry) bool {
+	if d.Object == nil {
+		return false
+	}
+	common, _ := m.progress.CommonOf(name, d)
+	return common.Version() == d.LoadedVersion
 }
 
 // isBehind reports whether a plan would use an outdated DaemonSet, or outdated labels and taints.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
@@ -17,7 +16,6 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
@@ -113,12 +111,6 @@ func (c *checkCommand) run(cmd *cobra.Command) error {
 	report.addCNINeeds(files, target)
 	report.addUncoveredConfig(files)
 	report.addTimingWarnings(files)
-	if target != nil && target.client != nil {
-		level := sync.OnceValues(func() (*fleetlevel.Status, error) { return cli.FetchLevel(cmd.Context(), c.factory) })
-		if err := report.addUpgradeNeeds(files, level); err != nil {
-			return err
-		}
-	}
 	if c.host != "" {
 		return c.printPods(report, files, target)
 	}

@@ -11,7 +11,6 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/spec/overrides"
@@ -59,39 +58,6 @@ func (o checkedOverride) String() string {
 		return text + "no hosts"
 	}
 	return text + cli.Pluralize(len(o.Hosts), "host") + " (" + daemonset.Named(o.Hosts) + ")"
-}
-
-// addUpgradeNeeds adds an error for each workload that the fleet would reject until its upgrade is finished.
-func (r *checkReport) addUpgradeNeeds(files []manifest.CheckedFile, level func() (*fleetlevel.Status, error)) error {
-	for i, f := range files {
-		for _, obj := range f.File.Objects {
-			field := fieldNeedingUpgrade(obj)
-			if field == "" {
-				continue
-			}
-			status, err := level()
-			if err != nil {
-				return err
-			}
-			if status != nil && !fleetlevel.Level7.EnabledAt(status.Level) {
-				r.addFinding(i, finding{
-					Severity: severityError, Object: manifest.RefOf(obj).String(), Field: field, Message: "cannot be used, because " + status.Unfinished(),
-				})
-			}
-		}
-	}
-	return nil
-}
-
-// fieldNeedingUpgrade returns a field of a workload that needs fleet level 7, or "".
-func fieldNeedingUpgrade(obj manifest.Object) string {
-	if manifest.RefOf(obj).Kind == manifest.KindJob {
-		return "kind"
-	}
-	if ds, ok := obj.(*appsv1.DaemonSet); ok && manifest.AnnotationNeedingUpgrade(ds) != "" {
-		return "spec.template.metadata.annotations[" + manifest.AnnotationNeedingUpgrade(ds) + "]"
-	}
-	return ""
 }
 
 // printPods prints the pods that the workloads would run on the host of --host. The report goes to stderr, unless it has no findings.

@@ -63,7 +63,7 @@ func Restore(ctx context.Context, client *rest.RESTClient, objects []backup.Obje
 	return results, err
 }
 
-// FetchFleetInfo returns an empty result after an error: earlier releases lack the path, and the caller's other requests report the rest.
+// FetchFleetInfo returns an empty result after an error, which the caller's other requests report.
 func FetchFleetInfo(ctx context.Context, f cmdutil.Factory) (info fleetinfo.Info) {
 	client, err := f.RESTClient()
 	if err == nil {
@@ -81,21 +81,12 @@ func RequestFleetInfo(ctx context.Context, client rest.Interface) (info fleetinf
 	return info, err
 }
 
-// ErrOlderAgent is returned if an agent does not serve route.NodePart.
-var ErrOlderAgent = errors.New("picketd is too old")
-
 // OpenNodePart requests a part, such as "log", from a host's agent.
 func OpenNodePart(ctx context.Context, request *rest.Request, node, part string) (io.ReadCloser, error) {
 	if problems := rest.IsValidPathSegmentName(node); len(problems) > 0 {
 		return nil, fmt.Errorf("%q is not a valid host name: it %s", node, problems[0])
 	}
-	body, err := request.AbsPath(route.NodePart.Path(node, part)).Stream(ctx)
-	if status, ok := errors.AsType[*apierrors.StatusError](err); ok && apierrors.IsNotFound(err) {
-		if details := status.ErrStatus.Details; details == nil || details.Kind != "nodes" {
-			return nil, fmt.Errorf("%w on %s or on the door that forwards the request (see picket get nodes): upgrade it, or run journalctl -u picketd on %[2]s", ErrOlderAgent, node)
-		}
-	}
-	return body, err
+	return request.AbsPath(route.NodePart.Path(node, part)).Stream(ctx)
 }
 
 // RequestPrune prunes. A dry run is a GET, which viewers may send too.
@@ -124,18 +115,14 @@ func FetchHistory(ctx context.Context, f cmdutil.Factory) (list history.List, er
 	return list, err
 }
 
-// FetchLevel returns the fleet level; nil if the agent is of the first release, which has no levels.
+// FetchLevel returns the fleet level.
 func FetchLevel(ctx context.Context, f cmdutil.Factory) (*fleetlevel.Status, error) {
 	client, err := f.RESTClient()
 	if err != nil {
 		return nil, err
 	}
-	response := client.Get().AbsPath(route.FleetLevel).Do(ctx)
-	if apierrors.IsNotFound(response.Error()) {
-		return nil, nil
-	}
 	status := &fleetlevel.Status{}
-	return status, decodeResponse(response, status)
+	return status, decodeResponse(client.Get().AbsPath(route.FleetLevel).Do(ctx), status)
 }
 
 // GetJoinInfo returns what a new join token must contain.
@@ -282,7 +269,7 @@ func IsRefusal(err error) bool { return errors.As(err, new(refusal)) }
 
 func decodeMembership(r rest.Result) (m join.Membership, err error) {
 	if status := apierrors.APIStatus(nil); errors.As(r.Error(), &status) && !apierrors.IsTimeout(r.Error()) {
-		return m, refusal{ExplainNotFound(r.Error())}
+		return m, refusal{r.Error()}
 	}
 	err = decodeResponse(r, &m)
 	return m, err
@@ -349,13 +336,12 @@ func ImportImages(ctx context.Context, client rest.Interface, archive io.Reader,
 	if size > 0 {
 		request.Param("size", strconv.FormatInt(size, 10))
 	}
-	return ExplainNotFound(printStatusMessage(request.Body(archive).Do(ctx), out))
+	return printStatusMessage(request.Body(archive).Do(ctx), out)
 }
 
 // PullImage pulls an image on the hosts that match a label selector. The stream has one line of JSON for each host.
 func PullImage(ctx context.Context, client rest.Interface, image, hosts string) (io.ReadCloser, error) {
-	lines, err := client.Post().AbsPath(route.ImagesPull).Param("image", image).Param("hosts", hosts).Stream(ctx)
-	return lines, ExplainNotFound(err)
+	return client.Post().AbsPath(route.ImagesPull).Param("image", image).Param("hosts", hosts).Stream(ctx)
 }
 
 // ImageRemoval is a request to remove images from a host.
@@ -374,13 +360,13 @@ func RemoveImages(ctx context.Context, client rest.Interface, r ImageRemoval, ou
 	if r.DryRun {
 		request.Param("dryRun", metav1.DryRunAll)
 	}
-	return ExplainNotFound(printStatusMessage(request.Do(ctx), out))
+	return printStatusMessage(request.Do(ctx), out)
 }
 
 // decodeResponse decodes a response that is not an API object.
 func decodeResponse(r rest.Result, into any) error {
 	if err := r.Error(); err != nil { // Raw would drop the server's message
-		return ExplainNotFound(err)
+		return err
 	}
 	answer, err := r.Raw()
 	if err == nil {
@@ -390,14 +376,6 @@ func decodeResponse(r rest.Result, into any) error {
 		return fmt.Errorf("cannot read the response of the host: %w", err)
 	}
 	return nil
-}
-
-// ExplainNotFound explains the 404 of an agent that is too old to serve the request.
-func ExplainNotFound(err error) error {
-	if apierrors.IsNotFound(err) {
-		return errors.New("picketd on this host is too old for this command: upgrade it, or connect to a host with a newer release")
-	}
-	return err
 }
 
 // FetchSurvey returns what the host is missing.

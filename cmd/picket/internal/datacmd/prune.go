@@ -29,7 +29,7 @@ func NewPruneCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 			if a different manifest was applied to it manually, if a remaining DaemonSet or pod uses it, or if it is a namespace. To
 			restore an object, put its file back.
 
-			Nothing is deleted while a door is down or runs an older release, or while its manifests directory is missing, was emptied,
+			Nothing is deleted while a door is down, or while its manifests directory is missing, was emptied,
 			or contains an invalid file. The command then prints the cause and the fix, and exits with code 1, also with --dry-run.`),
 		Example: templates.Examples(`
 			# Show what would be deleted

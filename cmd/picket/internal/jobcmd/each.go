@@ -233,7 +233,7 @@ func (o *eachOptions) newJob() *batchv1.Job {
 // createEachJob creates the Job under the first free name of the door. No two doors use the same name, so their Jobs never conflict.
 func createEachJob(ctx context.Context, client kubernetes.Interface, j *batchv1.Job, door string) (*batchv1.Job, error) {
 	if door == "" {
-		return nil, errors.New("cannot get the name of the host that picket is connected to; if its picketd is too old, upgrade it")
+		return nil, errors.New("cannot get the name of the host that picket is connected to; see picket status")
 	}
 	ctx, cancel := context.WithTimeout(ctx, eachRequestTimeout)
 	defer cancel()

@@ -229,7 +229,7 @@ func (c *rebootCommand) newJob() *batchv1.Job {
 			}},
 		},
 	}
-	if c.settle != job.DefaultSettle { // a fleet accepts these annotations only after its upgrade is finished
+	if c.settle != job.DefaultSettle {
 		j.Annotations[job.AnnotationSettle] = c.settle.String()
 	}
 	for key, value := range map[string]string{job.AnnotationBefore: c.before, job.AnnotationAfter: c.after, window.Annotation: c.window} {
@@ -284,7 +284,7 @@ func (c *rebootCommand) makePlan(ctx context.Context, j *batchv1.Job) (*rebootPl
 func (c *rebootCommand) latestJob(ctx context.Context) (*batchv1.Job, error) {
 	list, err := c.client.BatchV1().Jobs(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return nil, cli.ExplainNotFound(err)
+		return nil, err
 	}
 	jobs := slices.DeleteFunc(list.Items, func(j batchv1.Job) bool { return !job.OptionsOf(&j).Reboots() })
 	slices.SortFunc(jobs, func(a, b batchv1.Job) int { return job.Compare(&a, &b) })

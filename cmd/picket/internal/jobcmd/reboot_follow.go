@@ -208,7 +208,7 @@ func describeReboot(h job.Host) string {
 	return h.Message
 }
 
-// printRebootResult prints the result of a finished Job. Up to release 1.1.0, the playbook reboot matches "Rebooted 0 hosts".
+// printRebootResult prints the result of a finished Job.
 func printRebootResult(out io.Writer, j *batchv1.Job, r *job.Report) {
 	rebooted, skipped := 0, 0
 	others := map[string][]string{} // by description

@@ -160,7 +160,7 @@ func (p *rebootPlan) rebooting() []string {
 	return plannedNames(p.hosts, func(h plannedHost) bool { return !h.down && h.need != fleetinfo.RebootNotRequired })
 }
 
-// notes explains the plan. Up to release 1.1.0, the playbook reboot matches "No host requires a reboot".
+// notes explains the plan.
 func (p *rebootPlan) notes() (notes []string) {
 	pace := "one at a time"
 	if p.options.Parallelism > 1 {

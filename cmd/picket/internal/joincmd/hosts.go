@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -56,18 +55,13 @@ func leaveFleet(ctx context.Context, client *rest.RESTClient, pid int, out io.Wr
 		return err
 	}
 	err := cli.Leave(ctx, client, false, out)
-	if err != nil && !hasLeft(err) { // it also leaves if pods remain
+	if err != nil && !apierrors.HasStatusCause(err, route.CauseLeft) { // it also leaves if pods remain
 		return err
 	}
 	if waitErr := awaitExit(ctx, client, pid); waitErr != nil {
 		return errors.Join(err, waitErr)
 	}
 	return err
-}
-
-// hasLeft reports whether the host has left the fleet despite an error. Agents up to 1.0.0 report that only in the message.
-func hasLeft(err error) bool {
-	return apierrors.HasStatusCause(err, route.CauseLeft) || strings.Contains(err.Error(), " has left the fleet")
 }
 
 // NewAdmitCommand returns `picket admit`.
@@ -95,7 +89,7 @@ func NewAdmitCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cob
 func NewFinishUpgradeCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	return &cobra.Command{
 		Use:                   "finish-upgrade",
-		Aliases:               []string{"raise"}, // the name in earlier releases
+		Aliases:               []string{"raise"},
 		DisableFlagsInUseLine: true,
 		Short:                 "Finish an upgrade now (you cannot downgrade afterwards)",
 		Long: templates.LongDesc(`

@@ -85,7 +85,7 @@ func newPKIInit(out io.Writer) *cobra.Command {
 	}
 	requireDirectory(cmd, &dir, "dir", "Directory to create the CA in. It is created if it does not exist.")
 	cmd.Flags().StringVar(&cluster, "cluster", "picket", "Name of the fleet. Its hosts read it from their certificates.")
-	cmd.Flags().BoolVar(&existing, "existing-fleet", false, "If true, create the CA for a fleet that is already running, or that will include hosts with older releases.")
+	cmd.Flags().BoolVar(&existing, "existing-fleet", false, "If true, create the CA for a fleet that is already running, or that will include hosts of the previous release.")
 	return cmd
 }
 

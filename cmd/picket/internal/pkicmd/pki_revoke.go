@@ -131,7 +131,7 @@ func warnUnlessIssued(r pki.Revocation, dir, fleet string, warnings io.Writer) {
 	fmt.Fprintf(warnings, "Warning: %s. Unless a copy of that directory has, nobody has lost access. List the users with: picket pki users --dir=%s\n", unknown, dir)
 }
 
-// isDirOf reports whether dir has the CA of a fleet. fleet is "" if an earlier release does not report its name.
+// isDirOf reports whether dir has the CA of a fleet. fleet is "" if its name is unknown.
 func isDirOf(dir, fleet string) bool {
 	a, err := pki.ReadAuthority(dir)
 	return err == nil && (fleet == "" || a.Name() == fleet)
@@ -143,12 +143,8 @@ func printRevoked(status metav1.Status, streams genericiooptions.IOStreams) erro
 	if _, err := fmt.Fprintln(streams.Out, status.Message); err != nil {
 		return err
 	}
-	if status.Details == nil {
-		fmt.Fprintln(streams.ErrOut, "Warning: this door runs an older picketd, which does not ask the other hosts to confirm: run picket pki revoke without arguments on each door to check")
-		return nil
-	}
 	has := func(t metav1.CauseType) bool {
-		return slices.ContainsFunc(status.Details.Causes, func(c metav1.StatusCause) bool { return c.Type == t })
+		return status.Details != nil && slices.ContainsFunc(status.Details.Causes, func(c metav1.StatusCause) bool { return c.Type == t })
 	}
 	switch {
 	case has(pki.CauseNotConfirmed):

@@ -57,8 +57,6 @@ type authorityChange struct {
 	Hosts        []string `json:"hosts"`
 	Users        []string `json:"users"`
 	UnknownUsers bool     `json:"unknownUsers"`
-	// Silent lists the pending hosts whose picketd is too old to report its authorities.
-	Silent []string `json:"silent"`
 	// Commands issue the missing certificates.
 	Commands []string `json:"commands"`
 	// Joined is set if a part of the fleet follows by itself. Hosts then lists only those whose files must be copied.
@@ -209,7 +207,7 @@ func (r rotation) deliverStep(ctx context.Context, s pki.Succession, nodes *[]co
 func (r rotation) currentStep(s pki.Succession, nodes []corev1.Node, changed bool, now time.Time) (*authorityChange, error) {
 	c := &authorityChange{
 		TypeMeta:  metav1.TypeMeta{APIVersion: "picket.io/v1", Kind: "AuthorityChange"},
-		Authority: s.New, Old: append([]string{}, s.Old...), Changed: changed, Hosts: []string{}, Silent: []string{}, Users: []string{}, Commands: []string{},
+		Authority: s.New, Old: append([]string{}, s.Old...), Changed: changed, Hosts: []string{}, Users: []string{}, Commands: []string{},
 	}
 	trusted, err := s.Trusted()
 	if err != nil {
@@ -261,9 +259,6 @@ func (c *authorityChange) addPending(nodes []corev1.Node, follows, done func(cor
 			c.Joined.add(n, done(n))
 		case !done(n):
 			c.Hosts = append(c.Hosts, n.Name)
-			if n.Annotations[pki.AnnotationAuthorities] == "" {
-				c.Silent = append(c.Silent, n.Name)
-			}
 		}
 	}
 }
@@ -364,9 +359,6 @@ func (r rotation) print(c *authorityChange, out io.Writer) error {
 		text = r.describeJoined(c, text)
 	} else if pki.HasManagedHosts(r.dir) {
 		text += "With --hosts-done, nothing is delivered to the hosts that joined with a token. Also run this step without that flag.\n"
-	}
-	if len(c.Silent) > 0 {
-		text += fmt.Sprintf("picketd on %s is too old to report which CAs it uses: upgrade it, or use --hosts-done.\n", formatPending(c.Silent))
 	}
 	if c.Step != stepNone {
 		if r.hostsDone != "" {

@@ -4,7 +4,6 @@ package protectcmd
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -22,7 +21,6 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/spec/protect"
 )
@@ -79,17 +77,6 @@ func run(ctx context.Context, f cmdutil.Factory, keys map[string]any, out io.Wri
 	client, err := f.KubernetesClientSet()
 	if err != nil {
 		return err
-	}
-	// A door of an earlier release would store the ConfigMap, and protect nothing.
-	switch level, err := cli.FetchLevel(ctx, f); {
-	case err != nil:
-		return err
-	case level == nil || !fleetlevel.Level9.EnabledAt(level.Newest):
-		return errors.New("the fleet's release of picketd cannot protect it: install this release on all hosts, and run picket finish-upgrade")
-	case !fleetlevel.Level9.EnabledAt(level.Level) && len(level.Releases) > 1:
-		return fmt.Errorf("the fleet cannot be protected, because %s", level.Unfinished())
-	case keys[protect.Name(protect.OnAnomaly)] != nil && !fleetlevel.Level10.EnabledAt(level.Newest):
-		return errors.New("the fleet's release of picketd does not support --strict: install this release on all hosts, and run picket finish-upgrade")
 	}
 	cm, err := setDefaults(ctx, client, keys)
 	if err != nil {

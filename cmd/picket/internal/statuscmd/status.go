@@ -9,14 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
-	"k8s.io/client-go/kubernetes"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
@@ -139,10 +137,11 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory, forPrograms bool) (*rep
 	if err != nil {
 		return nil, err
 	}
-	in.Jobs, err = listJobs(ctx, client, namespace)
+	jobs, err := client.BatchV1().Jobs(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, err
 	}
+	in.Jobs = jobs.Items
 	if !given {
 		in.Prune = fetchPrunable(ctx, f)
 	}
@@ -160,17 +159,6 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory, forPrograms bool) (*rep
 		status.Conclude(ctx, in.DaemonSets, evidence{cli.PodReader{Client: client}, f}, time.Now())
 	}
 	return status, nil
-}
-
-// listJobs returns no Jobs if the agent is of an earlier release, which does not serve them.
-func listJobs(ctx context.Context, client kubernetes.Interface, namespace string) ([]batchv1.Job, error) {
-	list, err := client.BatchV1().Jobs(namespace).List(ctx, metav1.ListOptions{})
-	if apierrors.IsNotFound(err) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	return list.Items, nil
 }
 
 // examineDaemonSets adds the state of their hosts to the first daemon sets that are unsettled or have no hosts. For other daemon sets
@@ -203,8 +191,8 @@ func examineDaemonSets(ctx context.Context, f cmdutil.Factory, sets []appsv1.Dae
 	return examined, nil
 }
 
-// fetchPrunable returns what `picket prune` would do. It returns nil after an error, as from a plain host or an earlier release, because
-// a note must not fail `picket status`.
+// fetchPrunable returns what `picket prune` would do. It returns nil after an error, as from a plain host, because a note must not fail
+// `picket status`.
 func fetchPrunable(ctx context.Context, f cmdutil.Factory) *prune.Result {
 	result, err := cli.RequestPrune(ctx, f, prune.Request{DryRun: true})
 	if err != nil {

@@ -165,6 +165,7 @@ func printFormats(f *fleetlevel.Status, out io.Writer) {
 		}
 	}
 	switch {
+	case f.Hold != nil: // it is among the problems
 	case f.Next > f.Level && f.RaisedAt != nil:
 		fmt.Fprintf(out, "Upgrade pending: new features turn on at %s. Until then you can still downgrade. To finish now, run: picket finish-upgrade\n",
 			f.RaisedAt.UTC().Format(time.RFC3339))
@@ -174,9 +175,6 @@ func printFormats(f *fleetlevel.Status, out io.Writer) {
 		fmt.Fprintf(out, "Upgrade pending: new features are off, and picketd on %s has not reported its release yet.\n", daemonset.Named(f.Unreported))
 	case f.Level < f.Newest:
 		fmt.Fprintf(out, "Upgrade pending: new features stay off until you upgrade picketd on %s.\n", daemonset.Named(f.Outdated()))
-	}
-	if warning := f.Unprotected(); warning != "" {
-		fmt.Fprintf(out, "Warning: %s\n", warning)
 	}
 	fmt.Fprintln(out)
 }

@@ -90,6 +90,8 @@ func TestStatusOfAFleetInTrouble(t *testing.T) {
 NAMESPACE   DAEMONSET   DESIRED   UP-TO-DATE   AVAILABLE   ROLLOUT
 default     hello       5         5            5           Complete
 
+The fleet is not protected. To try every update on one host first, run: picket protect
+
 Problems and suggested commands:
 host-02: the disk that holds dataDir or containerd's data is low on space or inodes (DiskPressure)
     df -h; df -i  # on host-02
@@ -167,8 +169,6 @@ func TestStatusTellsHowLong(t *testing.T) {
 func TestStatusOfSeveralReleases(t *testing.T) {
 	at := metav1.NewTime(time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC))
 	old, newer := fleetlevel.Host{Name: "host-01", Release: "v0.1.0"}, fleetlevel.Host{Name: "host-02", Release: "v0.2.0", Level: 1}
-	const warning = "Warning: every host stores all Secrets unencrypted on its disk, and certificates cannot be revoked. " +
-		"To fix this, upgrade picketd on all hosts, then run: picket finish-upgrade\n"
 	for _, c := range []struct {
 		hosts    []fleetlevel.Host
 		raisedAt *metav1.Time
@@ -176,13 +176,13 @@ func TestStatusOfSeveralReleases(t *testing.T) {
 	}{
 		{[]fleetlevel.Host{old}, nil, ""},
 		{[]fleetlevel.Host{newer}, &at, "Upgrade pending: new features turn on at 2027-01-02T03:04:05Z. Until then you can still downgrade. " +
-			"To finish now, run: picket finish-upgrade\n" + warning + "\n"},
-		{[]fleetlevel.Host{newer}, nil, "Upgrade pending: new features are off, and you can still downgrade. To turn them on, run: picket finish-upgrade\n" + warning + "\n"},
+			"To finish now, run: picket finish-upgrade\n\n"},
+		{[]fleetlevel.Host{newer}, nil, "Upgrade pending: new features are off, and you can still downgrade. To turn them on, run: picket finish-upgrade\n\n"},
 		{
 			[]fleetlevel.Host{old, newer},
 			nil,
 			"The hosts run different releases of picketd:\n    v0.1.0 on host-01\n    v0.2.0 on host-02\n" +
-				"Upgrade pending: new features stay off until you upgrade picketd on host-01.\n" + warning + "\n",
+				"Upgrade pending: new features stay off until you upgrade picketd on host-01.\n\n",
 		},
 	} {
 		formats := fleetlevel.Sum(0, c.hosts)
@@ -229,7 +229,7 @@ func TestStatusIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-	if len(lines) > 40 || lines[len(lines)-3] != "26 more problems are not shown. To list all, run: picket status -o yaml" {
+	if len(lines) > 42 || lines[len(lines)-3] != "26 more problems are not shown. To list all, run: picket status -o yaml" {
 		t.Errorf("%d lines, the last are %q", len(lines), lines[len(lines)-3:])
 	}
 	if long := slices.MaxFunc(lines, func(a, b string) int { return len(a) - len(b) }); len(long) > 200 {
@@ -250,7 +250,6 @@ func TestStatusOfAnImageAtRisk(t *testing.T) {
 	}
 	list := []daemonset.FleetImage{
 		{Reference: "app:2", Digest: "sha256:2", DaemonSets: []string{"default/web"}, Running: []string{"host-01"}, Registry: "connection refused"},
-		{Reference: "app:1", Digest: "sha256:1", DaemonSets: []string{"default/web"}, Running: []string{"host-02"}},
 		{Reference: "app:3", Digest: "sha256:3", DaemonSets: []string{"default/single"}, Running: []string{"host-02"}, Registry: "connection refused"},
 	}
 	in := report.Input{Nodes: nodes, DaemonSets: []report.DaemonSet{{DaemonSet: single}, {DaemonSet: web}}, ImagesAtRisk: list}

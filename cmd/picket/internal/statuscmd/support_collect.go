@@ -12,7 +12,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
@@ -57,7 +56,7 @@ func (c *collector) collect(ctx context.Context) error {
 		return fmt.Errorf("cannot read the Secrets and ConfigMaps to remove their values from the archive: %w", err)
 	}
 	c.addList(ctx, "daemonsets.json", "/apis/apps/v1/daemonsets", nil)
-	c.addJobs(ctx)
+	c.addList(ctx, "jobs.json", "/apis/batch/v1/jobs", nil)
 	status := c.fetchStatus(ctx, nodes)
 	hosts := c.chooseHosts(nodes, status)
 	isSmall := len(nodes) <= smallFleet
@@ -124,13 +123,6 @@ func (c *collector) addVersions(nodes []corev1.Node) {
 	}
 	if !c.bundle.failed("versions.txt", cli.PrintTable(&text, rows...)) {
 		c.bundle.add("versions.txt", text.Bytes())
-	}
-}
-
-// addJobs adds nothing if the agent is of an earlier release, which has no Jobs.
-func (c *collector) addJobs(ctx context.Context) {
-	if items, err := listAll[json.RawMessage](ctx, c, "jobs.json", "/apis/batch/v1/jobs", nil); !apierrors.IsNotFound(err) {
-		c.addItems("jobs.json", items, err)
 	}
 }
 

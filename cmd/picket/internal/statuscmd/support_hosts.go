@@ -114,7 +114,7 @@ func (c *collector) addHost(ctx context.Context, host string, withObjects bool) 
 		content, err := readResponse(ctx, maxHostFile, func(ctx context.Context) (io.ReadCloser, error) {
 			return cli.OpenNodePart(ctx, c.newRequest(dir+file.name, file.query), host, file.part)
 		})
-		if apierrors.IsServiceUnavailable(err) || apierrors.IsForbidden(err) || errors.Is(err, cli.ErrOlderAgent) || errors.Is(err, context.DeadlineExceeded) {
+		if apierrors.IsServiceUnavailable(err) || apierrors.IsForbidden(err) || errors.Is(err, context.DeadlineExceeded) {
 			c.bundle.failed(dir, err) // its other files would fail in the same way
 			return
 		}

@@ -64,11 +64,6 @@ def picket(*args: str, stdin: bytes = b"") -> Command:
     return Command([picket_path(), *args], stdin)
 
 
-def has_command(name: str) -> bool:
-    """Reports whether the host's release of picket has a command."""
-    return picket(name, "--help").ok
-
-
 def object_name(ref: Json) -> str:
     """Returns a name such as daemonset/default/web."""
     return "/".join(filter(None, [ref["kind"].lower(), ref.get("namespace"), ref["name"]]))

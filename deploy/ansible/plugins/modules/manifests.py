@@ -70,7 +70,7 @@ attributes:
   diff_mode: {support: full, description: Shows how each object of the fleet changes.}
 notes:
   - The first door that gets a file changes the fleet. Set C(throttle) to 1, so that no door does that before the plan is made.
-  - If picketd does not run, or has release 1.1.0 or earlier, the plan lists only files.
+  - If picketd does not run, the plan lists only files.
 """
 
 EXAMPLES = r"""
@@ -105,7 +105,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils import directory, keys
 from ..module_utils.directory import CONFIDENTIAL, COPIED, DIRECTORY, ORIGIN, RENDERED
-from ..module_utils.picket import Json, PicketError, find_program, has_command, picket, run_module, shortlist
+from ..module_utils.picket import Json, PicketError, find_program, picket, run_module, shortlist
 
 # picketd reads a file when it has been unchanged for 0.2 seconds, and at the latest 2 seconds after the first change.
 QUIET_SECONDS = 0.3
@@ -206,8 +206,6 @@ def add_plan(result: Json, change: Change, options: Json) -> None:
             result["lines"].append(f"Files to {verb}: {shortlist(names, 20)}")
     try:
         answer = picket("plan", stdin=json.dumps(change.plan_request(options)).encode())
-        if not answer.ok and not has_command("plan"):
-            raise PicketError("this host's release of picket makes no plans")
         result["plan"] = answer.json()["steps"]
     except PicketError as error:
         if change.copied or change.removed or options["prune_follows"]:

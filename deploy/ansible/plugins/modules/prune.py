@@ -36,7 +36,7 @@ import time
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.picket import Json, PicketError, has_command, object_name, picket, run_module, with_command
+from ..module_utils.picket import Json, PicketError, object_name, picket, run_module, with_command
 
 RETRY_SECONDS = 2
 
@@ -56,8 +56,6 @@ def attempt(allow_empty: bool, dry_run: bool) -> Json:
 
 
 def prune(options: Json, check_mode: bool) -> Json:
-    if not has_command("prune"):
-        raise PicketError("This host's release of picket cannot prune. Upgrade the fleet, or delete the objects with: picket delete")
     deadline = time.monotonic() + options["timeout"]
     while True:
         try:

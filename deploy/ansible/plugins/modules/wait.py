@@ -66,9 +66,6 @@ options:
 attributes:
   check_mode: {support: full, description: Does not wait because the changes were not made.}
   diff_mode: {support: N/A, description: The module changes nothing.}
-notes:
-  - With release 1.1.0 or earlier on the host, only a rollback and an outdated file end the wait before I(timeout).
-  - With release 1.3.0 or earlier on the host, I(allow_unreachable) has no effect.
 """
 
 EXAMPLES = r"""
@@ -88,7 +85,6 @@ from typing import Dict, List, Optional
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils import earlier
 from ..module_utils.picket import ROUND_SECONDS, Json, PicketError, object_name, picket, picket_path, run_module, shortlist, with_command
 
 POLL_SECONDS = 1
@@ -113,7 +109,6 @@ def failure(problems: List[Json], prefix: str = "") -> PicketError:
     """The most important problem comes last, and its cause after its log, because a reader starts at the end of the output."""
     causes = [problem for problem in problems if not problem.get("consequence")] or problems
     causes.sort(key=lambda problem: (not problem.get("evidence"), not problem.get("files")))
-    causes[0].setdefault("evidence", earlier.evidence(causes[0]))
     lines = [f"{len(causes) - MAX_PROBLEMS} more problems are not shown. Run: picket status"] if len(causes) > MAX_PROBLEMS else []
     for problem in reversed(causes[:MAX_PROBLEMS]):
         lines += ["", *problem.get("evidence", "").splitlines()]
@@ -191,7 +186,6 @@ class Wait:
             return status_of({"reason": "NoStatus", "message": str(error), "command": "journalctl -u picketd"})
         if self.missing:
             return status_of(missing_hosts(self.missing, status))
-        earlier.complete_status(status)
         if self.at_start is None:
             updating = [name_of(daemon) for daemon in status["daemonSets"] if daemon.get("rollout") != "Complete" and "hostsAway" not in daemon]
             self.at_start = {"off": unreachable_hosts(status), "updating": updating}

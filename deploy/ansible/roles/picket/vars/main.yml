@@ -190,7 +190,7 @@ picket_user_arguments: [pki, user, "{{ picket_user }}", "--role={{ picket_user_r
 
 picket_reboot_flags: >-
   {{ (['--parallel=' ~ picket_reboot_parallel, '--timeout=' ~ picket_reboot_timeout] + picket_reboot_checks) | reject('regex', '^--[a-z]+=$') | list }}
-picket_reboot_checks: # empty flags are left out, because earlier releases lack them
+picket_reboot_checks: # picket_reboot_flags leaves out the empty ones
   - --settle={{ picket_reboot_settle }}
   - --before={{ picket_reboot_before }}
   - --after={{ picket_reboot_after }}
@@ -206,6 +206,9 @@ picket_reboot_nodes: "{{ ansible_play_hosts | map('extract', hostvars, 'picket_r
 picket_reboot_door: "{{ picket_reboot_via or (picket_door_list | reject('in', ansible_play_hosts) | list + picket_door_list[-1:]) | first }}"
 picket_reboot_door_node: "{{ hostvars[picket_reboot_door].picket_resolved_node if picket_reboot_door in ansible_play_hosts else '' }}"
 picket_reboot_first_nodes: "{{ picket_reboot_nodes | reject('eq', picket_reboot_door_node) | list }}"
+
+# The fleet level of the last release. The playbook upgrade upgrades a fleet with an earlier release in one go.
+picket_previous_level: 12
 
 picket_subjects: "{{ picket_changes.subjects if picket_installs | default(false) else [] }}"
 # Only the tasks for one source of the programs have a result.

@@ -1,0 +1,101 @@
+package store
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/internal/protocol/reasons"
+)
+
+// earlyLevel is that of a release that cannot run beside this one. Package upgrade tests the real programs of such releases.
+const earlyLevel = fleetlevel.Previous - 1
+
+// withHalfUpgradedFleet runs f with two doors and a plain host that run web at earlyLevel. Only host-02 is not upgraded yet.
+func withHalfUpgradedFleet(t *testing.T, f func(t *testing.T, f *agenttest.Fleet)) {
+	t.Helper()
+	agenttest.WithFleetAt(t, earlyLevel, 2, func(t *testing.T, fleet *agenttest.Fleet) {
+		fleet.Add("host-03", false)
+		fleet.RunWeb(3)
+		fleet.Hosts[1].Becomes(earlyLevel)
+		fleet.Hosts[0].After(time.Minute)
+		f(t, fleet)
+	})
+}
+
+func awaitEndOfHold(f *agenttest.Fleet) {
+	f.T.Helper()
+	f.Within(10*time.Second, "the hold ends", func() bool {
+		return f.Everywhere(func(h *agenttest.FleetHost) bool { return h.Levels().Hold == nil })
+	})
+}
+
+func TestUpgradedHostsWaitForTheLastOne(t *testing.T) {
+	withHalfUpgradedFleet(t, func(t *testing.T, f *agenttest.Fleet) {
+		one, two, plain := f.Hosts[0], f.Hosts[1], f.Hosts[2]
+		containers := f.ContainerIDs()
+		for _, h := range []*agenttest.FleetHost{one, plain} {
+			if hold := h.Levels().Hold; hold == nil || !slices.Equal(hold.Hosts, []string{"host-02"}) {
+				t.Errorf("%s has the hold %v", h.Config.Node.Name, hold)
+			}
+			if events := h.EventsOf(reasons.UpgradeIncomplete); len(events) != 1 || !strings.Contains(events[0], "host-02") {
+				t.Errorf("%s has the events %q", h.Config.Node.Name, events)
+			}
+		}
+
+		agenttest.ExpectErrorText(t, one.TryApply(agenttest.WebOf("busybox:2", "")), "upgrade picketd on host-02")
+		agenttest.ExpectErrorText(t, one.Delete(pods.Resource, "default", one.OwnPod().Name), "upgrade picketd on host-02")
+
+		two.Becomes(fleetlevel.Known)
+		awaitEndOfHold(f)
+		if one.After(time.Minute); len(containers) != 3 || !slices.Equal(f.ContainerIDs(), containers) {
+			t.Errorf("the containers %q were replaced by %q", containers, f.ContainerIDs())
+		}
+
+		one.Apply(agenttest.WebOf("busybox:2", ""))
+		f.RollsOut(time.Minute, "busybox:2", 1)
+	})
+}
+
+// A door of the early release still accepts changes.
+func TestAChangeDuringAHoldWaits(t *testing.T) {
+	withHalfUpgradedFleet(t, func(t *testing.T, f *agenttest.Fleet) {
+		one, two, plain := f.Hosts[0], f.Hosts[1], f.Hosts[2]
+		f.Must(two.Do(func() error {
+			two.Loop.Hold = nil
+			_, _, err := two.Loop.FileSync.WriteFile("/m/web.yaml", state.AppliedFile{}, two.Objects(agenttest.WebOf("busybox:2", "")))
+			return err
+		}))
+
+		if two.After(10 * time.Minute); !f.SameStores() || !one.Runs("busybox:1") || !plain.Runs("busybox:1") {
+			t.Errorf("the change has not arrived, or has replaced a pod:\n%s", f.Report())
+		}
+
+		two.Becomes(fleetlevel.Known)
+		f.RollsOut(time.Minute, "busybox:2", 1)
+	})
+}
+
+func TestDaemonsReturnAfterARebootDuringAHold(t *testing.T) {
+	withHalfUpgradedFleet(t, func(_ *testing.T, f *agenttest.Fleet) {
+		plain := f.Hosts[2]
+		plain.PowerCut()
+		plain.Boot()
+		f.Within(time.Minute, "web runs again", func() bool { return len(plain.Running()) == 1 && plain.Levels().Hold != nil })
+	})
+}
+
+func TestDeletingTheLastHostEndsAHold(t *testing.T) {
+	withHalfUpgradedFleet(t, func(_ *testing.T, f *agenttest.Fleet) {
+		f.Hosts[1].PowerCut()
+		f.Hosts[0].After(time.Minute)
+		f.Must(f.Hosts[0].Delete(nodes.Resource, "", "host-02"))
+		awaitEndOfHold(f)
+	})
+}
