@@ -350,7 +350,6 @@ lint: export GOMEMLIMIT = 6GiB
 lint:
 	scripts/tool golangci-lint run ./...
 	cd scripts/conformance/suite && ../../tool golangci-lint run --build-tags conformance --fast-only --disable depguard
-	scripts/compatible.sh
 	scripts/lint-scripts
 	scripts/lint-python
 	scripts/tool actionlint

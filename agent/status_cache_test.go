@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -48,8 +49,8 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 			t.Helper()
 			s.inLoop(func() {
 				for _, statuses := range [][]daemonset.Status{l.Progress.StatusesOf(d), l.Progress.DecisiveStatuses(d)} {
-					current := daemonset.Judge(d.Revisions, d.Object, statuses)[len(d.Revisions)-1]
-					if got := current.Annotations[daemonset.AnnotationOutcome]; got != want {
+					current := daemonset.Judge(d.Revisions, d.Object, statuses, daemonset.Stage{})[len(d.Revisions)-1]
+					if got := current.Annotations[revisionmeta.AnnotationOutcome]; got != want {
 						t.Errorf("from the statuses of %d hosts the outcome is %q, not %q", len(statuses), got, want)
 					}
 				}

@@ -142,7 +142,7 @@ func (a *agent) start(seeds ...*agent) {
 	}
 	log := slog.New(slog.DiscardHandler)
 	var err error
-	a.serving, err = pki.NewServing(a.dir, time.Now, nil)
+	a.serving, err = pki.NewServing(a.dir, "", time.Now, nil)
 	must(err)
 	auth := Certificates(a.identity)
 	a.roster, err = OpenRoster(a.db, "fleet", auth)

@@ -10,7 +10,7 @@ import (
 	"github.com/containerd/containerd/v2/core/containers"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
-	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/runtime"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -20,7 +20,7 @@ import (
 func TestKubeletLabels(t *testing.T) {
 	h := newHost(t)
 	c := h.shell(h.newPod(), "main", "sleep 1000")
-	c.Labels = map[string]string{pod.LabelPodName: "web-1", pod.LabelPodNamespace: "shop"}
+	c.Labels = map[string]string{wellknown.LabelPodName: "web-1", wellknown.LabelPodNamespace: "shop"}
 	want := map[string]string{
 		"io.kubernetes.pod.name": "web-1", "io.kubernetes.pod.namespace": "shop", "io.kubernetes.pod.uid": c.Pod.UID,
 		"io.kubernetes.container.name": "main",

@@ -198,14 +198,14 @@ func TestStats(t *testing.T) {
 	})
 	other := h.sleeper()
 	ids := []string{c.ID, other.ID, "none"}
-	if all, err := h.AllStats(t.Context(), ids); err != nil || len(all) != 2 || all[c.ID].MemoryAnonymous+all[c.ID].MemoryCache == 0 || all[other.ID].Pids == 0 {
+	if all, err := h.AllUsage(t.Context(), ids); err != nil || len(all) != 2 || all[c.ID].MemoryAnonymous+all[c.ID].MemoryCache == 0 || all[other.ID].Pids == 0 {
 		t.Errorf("%+v, %v", all, err)
 	}
 	answers := runtimetest.StopShim(t, int(h.status(other.ID).Pid))
 	if all, err := h.BasicUsage(t.Context(), ids[:2]); err != nil || len(all) != 2 || all[c.ID].CPUUsage <= 0 || all[c.ID].MemoryWorking == 0 {
 		t.Errorf("from the cgroups, without a shim: %+v, %v", all, err)
 	}
-	if all, err := h.AllStats(t.Context(), ids); err != nil || len(all) != 1 || all[c.ID].Pids == 0 {
+	if all, err := h.AllUsage(t.Context(), ids); err != nil || len(all) != 1 || all[c.ID].Pids == 0 {
 		t.Errorf("beside a shim that does not answer: %+v, %v", all, err)
 	}
 	answers()

@@ -94,16 +94,6 @@ func (r *Runtime) containerUsage(ctx context.Context, id string) (Usage, error) 
 	return r.decodeUsage(response.Metrics[0])
 }
 
-// AllStats returns the Stats of AllUsage.
-func (r *Runtime) AllStats(ctx context.Context, ids []string) (map[string]Stats, error) {
-	usage, err := r.AllUsage(ctx, ids)
-	all := make(map[string]Stats, len(usage))
-	for id, u := range usage {
-		all[id] = u.Stats
-	}
-	return all, err
-}
-
 // AllUsage returns the resource usage of the running containers among ids. It calls containerd once, or once per container if a shim does
 // not respond. On error it returns a partial result.
 func (r *Runtime) AllUsage(ctx context.Context, ids []string) (map[string]Usage, error) {

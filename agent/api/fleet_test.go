@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // The hosts of the tests' fleet: two doors and a plain host.
@@ -144,7 +145,7 @@ func TestEventsInALargeFleet(t *testing.T) {
 	h := f.Host("host-01")
 	h.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
 		return &daemonset.Why{Hosts: []daemonset.WhyHost{
-			{Host: "host-03", Placed: true, State: daemonset.HostNotReady}, {Host: "other-7", Placed: true, State: daemonset.HostAvailable},
+			{Host: "host-03", Placed: true, State: reasons.NotReady}, {Host: "other-7", Placed: true, State: reasons.Available},
 		}}, nil
 	}
 	door := map[string]string{pki.AnnotationDoor: "true"}

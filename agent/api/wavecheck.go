@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
@@ -25,7 +26,7 @@ func (s *Server) serveWaveCheck(w http.ResponseWriter, c *call) error {
 	}
 	var targets []wavecheck.Target
 	for _, h := range why.Hosts {
-		if h.State == daemonset.HostAvailable && len(targets) < wavecheck.MaxHosts {
+		if h.State == reasons.Available && len(targets) < wavecheck.MaxHosts {
 			targets = append(targets, wavecheck.Target{Host: h.Host, Namespace: why.Namespace, Pod: h.Pod})
 		}
 	}

@@ -61,7 +61,7 @@ func (s *Server) troubledHosts(ctx context.Context, kind string, name types.Name
 	case kind == "DaemonSet":
 		if why, err := s.backend.Why(ctx, name); err == nil {
 			for _, h := range why.Hosts {
-				if h.Placed && (h.State != daemonset.HostAvailable || h.Reason == daemonset.CodeAside.String()) {
+				if h.Placed && (h.State != reasons.Available || h.Reason == daemonset.CodeAside.String()) {
 					hosts = append(hosts, h.Host)
 				}
 			}
@@ -92,7 +92,7 @@ func (o *objectReader) rolloutWarnings(sel selection) []string {
 		switch {
 		case c.Type == daemonset.ConditionProgressing && c.Reason == reasons.RolloutPaused:
 			return []string{fmt.Sprintf("the rollout of daemon set %q is paused, %s. To continue, run: picket rollout resume ds/%s", sel.name, c.Message, sel.name)}
-		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue && (c.Reason == daemonset.BlockedByWave || c.Reason == reasons.WindowClosed):
+		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue && (c.Reason == reasons.WaveHeld || c.Reason == reasons.WindowClosed):
 			return []string{fmt.Sprintf("the rollout of daemon set %q is held: %s", sel.name, c.Message)}
 		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue:
 			return []string{fmt.Sprintf("the rollout of daemon set %q is blocked: %s", sel.name, c.Message)}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 const pathWhy = "/apis/picket.io/v1/namespaces/default/daemonsets/web/why"
@@ -23,8 +24,8 @@ func whyOfWeb(name types.NamespacedName) (*daemonset.Why, error) {
 	}
 	return &daemonset.Why{
 		ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name},
-		Rollout:    daemonset.WhyRollout{State: daemonset.RolloutComplete, Message: "complete"},
-		Hosts:      []daemonset.WhyHost{{Host: "host-01", Placed: true, State: daemonset.HostAvailable, Current: true}},
+		Rollout:    daemonset.WhyRollout{State: reasons.Complete, Message: "complete"},
+		Hosts:      []daemonset.WhyHost{{Host: "host-01", Placed: true, State: reasons.Available, Current: true}},
 	}, nil
 }
 

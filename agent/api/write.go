@@ -373,10 +373,10 @@ func missingAccountWarnings(cache *Cache, c *call, obj Object) (warnings []strin
 // emptyWaveWarnings returns warnings about the waves of a DaemonSet or Job that no host belongs to.
 func (o *objectWriter) emptyWaveWarnings(obj Object) (warnings []string) {
 	ds, ok := manifest.Workload(obj)
-	if !ok || protect.Get(ds.Annotations, daemonset.AnnotationWaves) == "" {
+	if !ok || protect.Get(ds.Annotations, protect.Waves) == "" {
 		return nil
 	}
-	path := field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves)
+	path := field.NewPath("metadata", "annotations").Key(protect.Waves)
 	for _, w := range daemonset.HostsByWave(ds, cachedNodes(o.cache)) {
 		if w.Doubt != "" {
 			warnings = append(warnings, path.String()+": "+w.Doubt)

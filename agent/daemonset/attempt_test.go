@@ -58,7 +58,7 @@ func TestAHaltOutlastsAReboot(t *testing.T) {
 func TestTheFirstPodWaitsForItsWave(t *testing.T) {
 	u := newUpdater(t, makeDS(), "host-02")
 	ds := u.view.DaemonSet
-	ds.Annotations = map[string]string{protect.Annotation: "true", AnnotationWaves: "canary"}
+	ds.Annotations = map[string]string{protect.Annotation: "true", protect.Waves: "canary"}
 	protect.Copy{Placement: protect.Placement{New: true}}.Store(&ds.ObjectMeta)
 	u.view.Waves, u.view.Common.Stage = WavesOf(ds), Stage{Waves: 2, Number: 1}
 	u.withoutPeers()

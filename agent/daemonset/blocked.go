@@ -15,22 +15,10 @@ import (
 
 // This file derives ConditionBlocked from the statuses of the hosts: whether an update needs a user, and why.
 
-// These are the reasons of ConditionBlocked, the most serious first.
-const (
-	BlockedByStuckHost   = reasons.HostStuck
-	BlockedByLostHost    = reasons.HostLost
-	BlockedByFailingHost = reasons.HostUnavailable
-	BlockedByLateHost    = reasons.HostBehind
-	BlockedByAsideHosts  = reasons.CannotMakePod
-	BlockedByWave        = reasons.WaveHeld  // a user decides whether the next wave begins
-	BlockedByStuckWave   = reasons.WaveStuck // see the constant WaveStuck
-	BlockedByPause       = reasons.Paused
-)
-
 // BlockedReasons and WaveReasons together list all of these reasons; the latter are for updates in waves.
 var (
-	BlockedReasons = [...]string{BlockedByStuckHost, BlockedByLostHost, BlockedByFailingHost, BlockedByLateHost, BlockedByAsideHosts, BlockedByPause}
-	WaveReasons    = [...]string{BlockedByWave, BlockedByStuckWave}
+	BlockedReasons = [...]string{reasons.HostStuck, reasons.HostLost, reasons.HostUnavailable, reasons.HostBehind, reasons.CannotMakePod, reasons.Paused}
+	WaveReasons    = [...]string{reasons.WaveHeld, reasons.WaveStuck}
 )
 
 // isLate reports whether a host is reachable but has not acted on the current version in time.
@@ -113,22 +101,22 @@ func blockedCondition(ds *appsv1.DaemonSet, statuses []Status, course WaveProgre
 		hosts           func(*Status) bool // or nil, if the whole update waits
 		whole           bool
 	}{
-		{BlockedByStuckHost, haltedMessage(ds, statuses), stuck, false},
+		{reasons.HostStuck, haltedMessage(ds, statuses), stuck, false},
 		{reasons.CheckFailed, "halted: " + wave + ". Apply a working version", nil, running && course.Stage.Failed},
 		{reasons.RemovalHeld, removalMessage(ds) + "; if that is intended, run: " + promoteCommand(ds), nil, running && course.holdsRemoval(ds)},
 		{reasons.AnomalyHeld, anomalyHoldMessage, holdsWave, false},
-		{BlockedByLostHost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses), false},
-		{BlockedByFailingHost, "waiting for hosts whose pod is not available", failingHosts(ds, statuses, course.Stage), false},
-		{BlockedByLateHost, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate, false},
-		{BlockedByWave, wave + "; to continue, run: " + promoteCommand(ds), nil, running && at.State == WaveHeld},
-		{BlockedByAsideHosts, "some hosts cannot create the new pod and keep their current pod", (*Status).cannotUpdate, false},
-		{BlockedByStuckWave, wave, nil, running && at.State == WaveStuck},
+		{reasons.HostLost, "waiting for unreachable hosts; remove a host that is permanently gone with picket delete node", lostHosts(ds, statuses), false},
+		{reasons.HostUnavailable, "waiting for hosts whose pod is not available", failingHosts(ds, statuses, course.Stage), false},
+		{reasons.HostBehind, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate, false},
+		{reasons.WaveHeld, wave + "; to continue, run: " + promoteCommand(ds), nil, running && at.State == reasons.Held},
+		{reasons.CannotMakePod, "some hosts cannot create the new pod and keep their current pod", (*Status).cannotUpdate, false},
+		{reasons.WaveStuck, wave, nil, running && at.State == WaveStuck},
 		{reasons.CheckNotPassed, wave, nil, running && course.isCheckBlocking(at)},
-		{BlockedByPause, "the update is paused; to continue, run picket rollout resume", func(s *Status) bool { return !running && s.Placed && !s.Updated }, false},
+		{reasons.Paused, "the update is paused; to continue, run picket rollout resume", func(s *Status) bool { return !running && s.Placed && !s.Updated }, false},
 		{reasons.WindowClosed, course.Window.Message, nil, !isOnDelete(ds) && course.awaitsWindow(statuses, at.State)},
 	} {
 		// Only a stuck host blocks an update that has reached all hosts.
-		if complete && blocker.reason != BlockedByStuckHost {
+		if complete && blocker.reason != reasons.HostStuck {
 			continue
 		}
 		hasHosts := blocker.hosts != nil && anyStatus(statuses, blocker.hosts)
@@ -161,7 +149,7 @@ func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
 	case hasCutoff(ds, statuses):
 		halted = "halted: a new pod disconnected its host from the other hosts"
 	case anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && int(s.Trial.Disruptions) > limit }):
-		halted = fmt.Sprintf("halted: %s more often than %s allows (%d)", cmp.Or(crash, "a new pod stopped being ready"), AnnotationMaxRestarts, limit)
+		halted = fmt.Sprintf("halted: %s more often than %s allows (%d)", cmp.Or(crash, "a new pod stopped being ready"), protect.MaxRestarts, limit)
 	case crash != "":
 		halted = "halted: " + crash
 	case hasLateFailure(ds, statuses):

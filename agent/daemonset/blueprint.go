@@ -25,14 +25,9 @@ type Blueprint struct {
 	grace     time.Duration
 }
 
-// NewBlueprint reads the template of rev. The result is valid until ds or rev changes. complete, if given, is called once with the
-// shared Pod, to set the defaults that the host running it sets.
-func NewBlueprint(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, complete ...func(*corev1.Pod)) (*Blueprint, error) {
-	return NewOverrideBlueprint(ds, rev, 0, complete...)
-}
-
-// NewOverrideBlueprint is NewBlueprint for the pods that have one of the revision's overrides.
-func NewOverrideBlueprint(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, override int, complete ...func(*corev1.Pod)) (*Blueprint, error) {
+// NewBlueprint reads the template of rev with one of its overrides, or 0 for none. The result is valid until ds or rev changes. complete, if
+// given, is called once with the shared Pod, to set the defaults that the host running it sets.
+func NewBlueprint(ds *appsv1.DaemonSet, rev *appsv1.ControllerRevision, override int, complete ...func(*corev1.Pod)) (*Blueprint, error) {
 	pod, err := NewPodFrom(ds, rev, "", Origin{Override: override}, 0)
 	if err != nil {
 		return nil, err

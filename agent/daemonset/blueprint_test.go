@@ -21,7 +21,7 @@ func two(ds *appsv1.DaemonSet) {
 
 func mustBlueprint(t testing.TB, ds *appsv1.DaemonSet, complete ...func(*corev1.Pod)) *Blueprint {
 	t.Helper()
-	b, err := NewBlueprint(ds, NextHistory(nil, ds, nil)[0], complete...)
+	b, err := NewBlueprint(ds, NextHistory(nil, ds, nil)[0], 0, complete...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,7 +214,7 @@ func TestBlueprintLeavesItsPodsAlone(t *testing.T) {
 }
 
 func TestNewBlueprintOfARevisionThatCannotBeRead(t *testing.T) {
-	if _, err := NewBlueprint(makeDS(), &appsv1.ControllerRevision{}); err == nil {
+	if _, err := NewBlueprint(makeDS(), &appsv1.ControllerRevision{}, 0); err == nil {
 		t.Error("a revision without data has a blueprint")
 	}
 }

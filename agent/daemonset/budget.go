@@ -9,23 +9,14 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/picketd/picket/internal/spec/protect"
-	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
-// These annotations of a DaemonSet control its rolling updates.
+// These annotations of a DaemonSet control its rolling updates, with those of package protect.
 const (
 	// AnnotationPaused, if "true", keeps an update from stopping healthy pods.
 	AnnotationPaused = "picket.io/paused"
-	// AnnotationOnFailure is Halt or Rollback: what happens if a host is stuck in its turn. Halt is the default.
-	AnnotationOnFailure = protect.OnFailure
-	// AnnotationDeadline (seconds, default 600) is how long a host's turn may take before the host counts as stuck.
-	AnnotationDeadline = protect.Deadline
-	// AnnotationMaxRestarts (default 5) is how often a new pod may be disrupted before it has completed a soak time.
-	AnnotationMaxRestarts = protect.MaxRestarts
 	// AnnotationUnreachable is Exclude (default) or Count: whether an update skips hosts that became unreachable before their turn.
 	AnnotationUnreachable = "picket.io/unreachable"
-	// AnnotationRestartOnConfig, if "true", makes a change of a ConfigMap or Secret that the template refers to start an update.
-	AnnotationRestartOnConfig = protect.RestartOnConfig
 	// AnnotationRestartOnPlacement on a pod template, if "false", keeps the pods that a revision changes only in nodeSelector, affinity or
 	// tolerations.
 	AnnotationRestartOnPlacement = "picket.io/restart-on-placement"
@@ -33,8 +24,6 @@ const (
 	AnnotationConfig = "picket.io/config"
 	// AnnotationRolledBack is written by an automatic rollback: the revision that failed, ">" and the one that replaced it.
 	AnnotationRolledBack = "picket.io/rolled-back"
-	// AnnotationOutcome is on revisions: whether the revision was available or had failed when another one replaced it.
-	AnnotationOutcome = revisionmeta.AnnotationOutcome
 )
 
 const defaultMaxRestarts = 5
@@ -42,7 +31,7 @@ const defaultMaxRestarts = 5
 // MaxRestarts returns how often a new pod may be disrupted before it has passed, and whether the DaemonSet sets that limit. Only a limit that
 // is set applies before the pod is first available, and in a wave with Hold.
 func MaxRestarts(ds *appsv1.DaemonSet) (limit int, set bool) {
-	n, err := strconv.ParseUint(protect.Get(ds.Annotations, AnnotationMaxRestarts), 10, 31)
+	n, err := strconv.ParseUint(protect.Get(ds.Annotations, protect.MaxRestarts), 10, 31)
 	if err != nil {
 		return defaultMaxRestarts, false
 	}
@@ -63,7 +52,7 @@ func CountsUnreachable(ds *appsv1.DaemonSet) bool {
 
 // RestartsOnConfig reports whether the contents of ConfigMaps and Secrets belong to the DaemonSet's revision.
 func RestartsOnConfig(ds *appsv1.DaemonSet) bool {
-	return strings.EqualFold(protect.Get(ds.Annotations, AnnotationRestartOnConfig), "true")
+	return strings.EqualFold(protect.Get(ds.Annotations, protect.RestartOnConfig), "true")
 }
 
 // Paused reports whether updates are paused. Only "true" pauses them.

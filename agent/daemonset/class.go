@@ -77,7 +77,7 @@ func (v *View) NeedsOthers(o Observed) bool {
 	return slices.ContainsFunc(o.Pods, func(pod Pod) bool { return !v.isCurrent(pod) })
 }
 
-// Rest summarizes the hosts in ClassDone and ClassAway for SumWith.
+// Rest summarizes the hosts in ClassDone and ClassAway for Sum.
 type Rest struct {
 	Done, Away int32
 	Revision   string    // the revision that the hosts in ClassDone run

@@ -5,12 +5,14 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // When a host counts as stuck in its turn, and who rolls back then.
 
 func TestAStuckHost(t *testing.T) {
-	ds := makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{AnnotationDeadline: "20"} })
+	ds := makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{protect.Deadline: "20"} })
 	u := newUpdater(t, ds, "host-02")
 	u.plan()
 	u.o.Pods = []Pod{makePod(2, revB)}
@@ -26,7 +28,7 @@ func TestAStuckHost(t *testing.T) {
 	if d := u.plan(); !d.Status.Stuck {
 		t.Error("it is not stuck any more because somebody deleted the pod")
 	}
-	ds.Annotations[AnnotationOnFailure] = "Rollback"
+	ds.Annotations[protect.OnFailure] = "Rollback"
 	if d := u.plan(); !d.Rollback {
 		t.Error("it does not roll back")
 	}
@@ -51,7 +53,7 @@ func TestAVersionThatKeepsTheAttempt(t *testing.T) {
 		"a label changes":                   {func(v *View) { v.Common.Generation++; v.Common.Hash[0]++ }, true},
 		"a ConfigMap that restarts changes": {func(v *View) { v.Common.Changes++; v.Config = "later" }, false},
 	} {
-		u := newUpdater(t, makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{AnnotationDeadline: "20"} }), "host-02")
+		u := newUpdater(t, makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{protect.Deadline: "20"} }), "host-02")
 		u.view.Config, u.view.Common.Changes = "first", 1
 		u.o.Warm = []Warm{{UID: "warm", Revision: revB, Config: "first", Prepared: true}}
 		u.plan()
@@ -71,7 +73,7 @@ func TestAVersionThatKeepsTheAttempt(t *testing.T) {
 }
 
 func rollingBack(ds *appsv1.DaemonSet) {
-	ds.Annotations = map[string]string{AnnotationDeadline: "20", AnnotationOnFailure: "Rollback"}
+	ds.Annotations = map[string]string{protect.Deadline: "20", protect.OnFailure: "Rollback"}
 }
 
 // The deadline is for a new pod that fails, not for one that cannot begin yet, only has to stay ready, or waits for a person.
@@ -110,7 +112,7 @@ func TestTheDeadlineIsForAPodThatFails(t *testing.T) {
 // A pod that was available for a moment, and crashes ever since, is what the host's turn has come to.
 func TestAPodThatCrashesOnTrial(t *testing.T) {
 	u := newUpdater(t, makeDS(func(ds *appsv1.DaemonSet) {
-		ds.Annotations = map[string]string{AnnotationDeadline: "20", AnnotationOnFailure: "Rollback"}
+		ds.Annotations = map[string]string{protect.Deadline: "20", protect.OnFailure: "Rollback"}
 	}), "host-02")
 	u.plan()
 	u.o.Pods = []Pod{makePod(2, revB, readySince(t0))}
@@ -222,7 +224,7 @@ func TestWhatNoHostCanMakeIsRolledBack(t *testing.T) {
 }
 
 func TestAnotherDoorRollsBackLater(t *testing.T) {
-	ds := makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{AnnotationOnFailure: "rollback"} })
+	ds := makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{protect.OnFailure: "rollback"} })
 	u := newUpdater(t, ds, "host-00")
 	u.hear("host-00", tells(func(s *Status) { s.Stuck, s.Updating, s.Available, s.Since = true, true, false, t0 }))
 	if d := u.plan(); d.Rollback || !d.WakeUp.Equal(t0.Add(rollbackDelay)) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/protect"
 )
@@ -70,7 +71,7 @@ func TestAPodThatIsDownSkipsOnlyWaves(t *testing.T) {
 		"a halt":                {func(u *updater) { u.hear("host-02", tells(func(s *Status) { s.Stuck = true })) }, false},
 	} {
 		u := newUpdater(t, makeDS(), "host-02")
-		u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", AnnotationWaves: "first; second", AnnotationWaveSoak: "1m"}
+		u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", protect.Waves: "first; second", protect.WaveSoak: "1m"}
 		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 3}
 		u.o.Pods[0].Ready, u.o.Pods[0].Unstable = false, true
 		u.plan()
@@ -85,7 +86,7 @@ func TestAPodThatIsDownSkipsOnlyWaves(t *testing.T) {
 func TestASickHostNeverCostsTheLastPod(t *testing.T) {
 	for _, others := range [][]string{{"host-02"}, {"host-02", "host-03"}} {
 		u := newUpdater(t, makeDS(), others...)
-		u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", AnnotationWaves: "!other"}
+		u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", protect.Waves: "!other"}
 		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: 1}
 		u.hear("host-02", unavailable)
 		u.hear("host-02", tells(func(s *Status) { s.Aside, s.Since, s.Trial.Health = true, t0, trial.Failing|trial.FailedBefore }))
@@ -126,7 +127,7 @@ func TestWhyNamesADelayAndItsCommand(t *testing.T) {
 	} {
 		b := whyBuilder{ds: makeDS(), statuses: tc.statuses, course: WaveProgress{Stage: Stage{Waves: 2, Number: 1}}}
 		b.ds.Namespace = "default"
-		r := b.describeDelay(WhyRollout{State: RolloutProgressing})
+		r := b.describeDelay(WhyRollout{State: reasons.Progressing})
 		if command, _, _ := strings.Cut(r.Command, "  #"); r.State != tc.state || command != tc.command {
 			t.Errorf("%s: %+v", name, r)
 		}
@@ -135,7 +136,7 @@ func TestWhyNamesADelayAndItsCommand(t *testing.T) {
 
 func TestTheWavesEndAfterAllHostsHaveSkippedThem(t *testing.T) {
 	u := newUpdater(t, makeDS(), "host-02")
-	u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", AnnotationWaves: "first; second", AnnotationWaveSoak: "1m"}
+	u.view.DaemonSet.Annotations = map[string]string{protect.Annotation: "true", protect.Waves: "first; second", protect.WaveSoak: "1m"}
 	u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 3, Number: 3}
 	u.view.Digest, u.o.Pods[0].Revision = u.view.Common.Digest(), revB
 	u.hear("host-02", done)

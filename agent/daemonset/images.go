@@ -16,17 +16,6 @@ import (
 // ConditionImages is True when all tags of a DaemonSet's current revision have a digest that needs no further lookup.
 const ConditionImages appsv1.DaemonSetConditionType = reasons.ImagesResolved
 
-// These are the reasons of ConditionImages.
-const (
-	ImagesResolved    = reasons.Resolved
-	ImagesNotKnown    = reasons.NotKnown            // a lookup is in progress
-	ImagesRefused     = reasons.RegistryRefused     // with a status such as 401, 404 or 429
-	ImagesUnreachable = reasons.RegistryUnreachable // and there is no fallback
-	ImagesFallback    = reasons.FallbackImage       // the pods run a digest that the registry has not confirmed
-	ImagesImported    = reasons.ImportedImage       // the same, but a user has imported that image
-	ImagesLocal       = reasons.LocalImages         // the pods may run their hosts' local copies
-)
-
 // FleetImage is an image that pods of DaemonSets need, with the hosts that run it, as `picket image list` shows it.
 type FleetImage struct {
 	Reference string `json:"reference"` // as written in the templates

@@ -1,6 +1,10 @@
 package daemonset
 
-import "time"
+import (
+	"time"
+
+	"github.com/picketd/picket/internal/protocol/trial"
+)
 
 // This file decides whether a pod that has been available was disrupted, has failed or has recovered. In all functions, pod is zero if the
 // host has no live pod.
@@ -80,12 +84,12 @@ func (a *attempt) judgeRecord() {
 // judgeStartedPod judges a pod that has not failed by its present state.
 func (a *attempt) judgeStartedPod(pod Pod) {
 	w := &a.m.Watch
-	// A single disruption stops counting after repeatTime.
+	// A single disruption stops counting after trial.RepeatTime.
 	last := pod.lastDisruption()
 	wasDisrupted := last.After(w.Started)
 	if wasDisrupted && pod.isSteady() {
-		a.wakeAt(last.Add(repeatTime))
-		wasDisrupted = !a.hasPassed(last.Add(repeatTime))
+		a.wakeAt(last.Add(trial.RepeatTime))
+		wasDisrupted = !a.hasPassed(last.Add(trial.RepeatTime))
 	}
 	if pod.Ready && !wasDisrupted && !w.awaitsSecondKill() {
 		w.setVerdict(verdictNone, a.now)
@@ -97,7 +101,7 @@ func (a *attempt) judgeStartedPod(pod Pod) {
 	// The watch lasts long enough to see a second disruption.
 	if w.Verdict == verdictNone {
 		w.setVerdict(verdictDisrupted, a.now)
-		w.extendTo(a.now.Add(repeatTime))
+		w.extendTo(a.now.Add(trial.RepeatTime))
 	}
 }
 
@@ -137,7 +141,7 @@ func (a *attempt) judgeRecovery(pod Pod) {
 	w.setVerdict(verdictNone, a.now)
 	w.Started = a.now
 	w.Trouble = trouble{}
-	w.extendTo(last.Add(repeatTime))
+	w.extendTo(last.Add(trial.RepeatTime))
 }
 
 // failUnlessBlip fails a pod that was disrupted repeatedly. A blip has to last for that.

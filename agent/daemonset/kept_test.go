@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -14,7 +15,7 @@ func keptPod(p *Pod) { p.Kept = true }
 func keptHost(w *PeerStatus) { done(w); w.Status.Kept = true }
 
 func withRollback(ds *appsv1.DaemonSet) {
-	ds.Annotations = map[string]string{AnnotationOnFailure: "Rollback"}
+	ds.Annotations = map[string]string{protect.OnFailure: "Rollback"}
 }
 
 func TestAKeptPodTakesNoTurn(t *testing.T) {
@@ -138,8 +139,8 @@ func TestRollbackDoesNotUndoWhatKeptPodsRun(t *testing.T) {
 		"the previous revision broke a pod":   {"", keptStuck, "a"},
 	} {
 		history := after("a", "b", "c")
-		setAnnotation(&history[0].Annotations, AnnotationOutcome, revisionmeta.OutcomeAvailable)
-		setAnnotation(&history[1].Annotations, AnnotationOutcome, c.previous)
+		setAnnotation(&history[0].Annotations, revisionmeta.AnnotationOutcome, revisionmeta.OutcomeAvailable)
+		setAnnotation(&history[1].Annotations, revisionmeta.AnnotationOutcome, c.previous)
 		back, _, got := Rollback(makeDS(image("c")), history, []Status{kept, c.other})
 		if back != nil {
 			got = back.Spec.Template.Spec.Containers[0].Image

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 func TestAnIdleHostForgetsFormerMembers(t *testing.T) {
@@ -42,7 +44,7 @@ func TestAWaveThatStepsAsideIsNotSkipped(t *testing.T) {
 
 func TestAHostThatStepsAsideCanCreateThePod(t *testing.T) {
 	u := newUpdater(t, makeDS(), "host-02")
-	u.view.DaemonSet.Annotations = map[string]string{AnnotationOnFailure: "Rollback"}
+	u.view.DaemonSet.Annotations = map[string]string{protect.OnFailure: "Rollback"}
 	u.o.Warm = []Warm{{UID: "warm", Since: t0, Revision: revB, Trouble: "ErrImagePull: timeout", TroubleSince: t0}}
 	u.now = t0.Add(24 * time.Hour)
 	u.hear("host-02", tells(func(s *Status) { s.Aside, s.Code = true, CodeAside }))

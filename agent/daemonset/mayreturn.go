@@ -5,6 +5,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -35,6 +37,6 @@ func (s *Status) mayBeWatched(ds *appsv1.DaemonSet, now time.Time) bool {
 	if !s.hasPlacedPod() {
 		return false
 	}
-	length := max(progressDeadline(ds), minWatchTime, repeatTime) + time.Duration(ds.Spec.MinReadySeconds)*time.Second + watchSlack
+	length := max(progressDeadline(ds), protect.MinWatchTime, trial.RepeatTime) + time.Duration(ds.Spec.MinReadySeconds)*time.Second + watchSlack
 	return s.Verdict != verdictNone || now.Before(s.Since.Add(length))
 }

@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -38,7 +39,7 @@ func historyOf(pairs ...string) (history []*appsv1.ControllerRevision) {
 	for i := 0; i < len(pairs); i += 2 {
 		r := &appsv1.ControllerRevision{Revision: int64(len(history) + 1)}
 		r.Name, r.Labels = pairs[i], map[string]string{appsv1.ControllerRevisionHashLabelKey: pairs[i]}
-		r.Annotations = map[string]string{AnnotationOutcome: pairs[i+1]}
+		r.Annotations = map[string]string{revisionmeta.AnnotationOutcome: pairs[i+1]}
 		history = append(history, r)
 	}
 	return history
@@ -47,7 +48,7 @@ func historyOf(pairs ...string) (history []*appsv1.ControllerRevision) {
 // newInWaves is host-01 in the last wave, beside the canary host-02, host-03 and host-04. All have acknowledged the stage.
 func newInWaves(t *testing.T, stage uint) *updater {
 	u := newUpdater(t, makeDS(withRollback), "host-02", "host-03", "host-04")
-	u.view.DaemonSet.Annotations[AnnotationWaves], u.view.DaemonSet.Annotations[AnnotationWaveSoak] = "canary", "1m"
+	u.view.DaemonSet.Annotations[protect.Waves], u.view.DaemonSet.Annotations[protect.WaveSoak] = "canary", "1m"
 	u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: stage}
 	u.view.Earlier, u.view.Fallback, u.view.Digest = []string{revAncient, revA}, revA, u.view.Common.Digest()
 	for node, wave := range map[string]uint{"host-02": 1, "host-03": 2, "host-04": 2} {
@@ -122,7 +123,7 @@ func TestAMisscheduledPodChangesNoOutcome(t *testing.T) {
 	history := historyOf(revAncient, revisionmeta.OutcomeAvailable, revA, revisionmeta.OutcomeAvailable, revB, "")
 	judge := func(statuses []Status, stage Stage) []any {
 		good := revisionmeta.LastGood(withLateOutcomes(history, statuses))
-		return []any{outcomeOf(JudgeInWaves(history, ds, statuses, stage)[2]), good.Name, reliesOnPrevious(ds, statuses), Sum(ds, statuses).Conditions[2].Reason}
+		return []any{outcomeOf(Judge(history, ds, statuses, stage)[2]), good.Name, reliesOnPrevious(ds, statuses), sumOf(ds, statuses).Conditions[2].Reason}
 	}
 	for _, statuses := range [][]Status{became(well), became(badly), became(midway), became(badly)[:1]} {
 		for _, stage := range []Stage{{}, {Waves: 2, Number: 1}, {Waves: 2, Number: 1, Failed: true}} {

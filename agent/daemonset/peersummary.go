@@ -5,6 +5,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/failureshare"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // peerSummary is all that an attempt knows about the other hosts.
@@ -157,8 +158,8 @@ func (s *peerSummary) addOldPod(v *View, status *Status, now time.Time) {
 	if !status.Ready {
 		s.recheck = earliest(s.recheck, failsAt)
 	}
-	// A restart counts as a disruption for minWatchTime.
-	quietAt := status.LastRestart.Add(minWatchTime)
+	// A restart counts as a disruption for protect.MinWatchTime.
+	quietAt := status.LastRestart.Add(protect.MinWatchTime)
 	switch {
 	case status.Trial.Health.Has(trial.Routine): // its restarts are no disruptions
 	case !status.Ready:

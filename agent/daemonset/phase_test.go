@@ -139,7 +139,7 @@ func withOldPodDown(u *updater) { u.o.Pods[0].Ready = false }
 // TestPhases has the table "The phases of an attempt" of docs/design/rollouts.md. halts is whether the host then halts the update.
 func TestPhases(t *testing.T) {
 	var (
-		limited   = map[string]string{AnnotationMaxRestarts: "2"}
+		limited   = map[string]string{protect.MaxRestarts: "2"}
 		starting  = startingCanary(nil)
 		wasDown   = startingCanary(limited, withOldPodDown)
 		soaking   = then(starting, isReadyFor(time.Minute))
@@ -147,7 +147,7 @@ func TestPhases(t *testing.T) {
 		failedPod = then(soaking, crashes(1), isReadyFor(time.Minute), crashes(1))
 		resuming  = then(soaking, (*canary).reboot)
 		guarded   = startingCanary(nil, withProtection, withContact)
-		shortSoak = startingCanary(map[string]string{AnnotationWaveSoak: "2m"}, withProtection, withContact)
+		shortSoak = startingCanary(map[string]string{protect.WaveSoak: "2m"}, withProtection, withContact)
 		restoring = then(guarded, isReadyFor(11*time.Minute))
 		restored  = then(replacingHost(withProtection, asRollback), getsNewPod)
 		joined    = then(idleHost, func(c *canary) { c.o.Pods, c.o.Warm = []Pod{makePod(2, revB, ready)}, nil })

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/protocol/anomaly"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -31,7 +32,7 @@ func (p *planner) decide(o Observed) {
 	v := &p.view
 	if v.DaemonSet == nil {
 		p.placement = notPlaced(cause{code: CodeDeleted})
-		p.deleteAll(ReasonDelete)
+		p.deleteAll(reasons.SuccessfulDelete)
 		p.discardWarm(false)
 		p.discardImages(false)
 		p.Status = p.buildStatus()
@@ -127,13 +128,13 @@ func (p *planner) evaluatePlacement(ds *appsv1.DaemonSet, before map[string]Evic
 	p.Evictions = timed.timers
 	if p.placement.ShouldContinue && timed.reason.code != CodeNone {
 		p.placement = notPlaced(timed.reason)
-		p.deleteReason = ReasonEviction
+		p.deleteReason = reasons.TaintManagerEviction
 		return
 	}
 	p.wakeAt(timed.next)
-	p.deleteReason = ReasonDelete
+	p.deleteReason = reasons.SuccessfulDelete
 	if _, ok := untoleratedTaint(node, tolerations, corev1.TaintEffectNoExecute); ok {
-		p.deleteReason = ReasonEviction
+		p.deleteReason = reasons.TaintManagerEviction
 	}
 }
 
@@ -171,9 +172,9 @@ func (p *planner) deleteFinished() {
 			continue
 		}
 		p.Failures = p.Failures.withFailure(p.view.Generation, p.now)
-		reason, state, then := ReasonFailed, "failed", "kill"
+		reason, state, then := reasons.FailedDaemonPod, "failed", "kill"
 		if pod.Phase == corev1.PodSucceeded {
-			reason, state, then = ReasonSucceeded, "succeeded", "delete"
+			reason, state, then = reasons.SucceededDaemonPod, "succeeded", "delete"
 		}
 		p.deletePod(pod, reason, fmt.Sprintf("Found %s daemon pod %s/%s on node %s, will try to %s it",
 			state, p.view.DaemonSet.Namespace, pod.Name, p.self.Node.Name, then))
@@ -188,7 +189,7 @@ func (p *planner) isBackingOff() bool {
 // pruneTo deletes all pods but the n oldest.
 func (p *planner) pruneTo(live []Pod, n int) {
 	for _, pod := range live[min(n, len(live)):] {
-		p.deletePod(pod, ReasonDelete, fmt.Sprintf("pod %s is a duplicate on this host", pod.Name))
+		p.deletePod(pod, reasons.SuccessfulDelete, fmt.Sprintf("pod %s is a duplicate on this host", pod.Name))
 	}
 }
 
@@ -206,7 +207,7 @@ func (p *planner) prunePair(live []Pod) {
 	newPod, oldPod := newPods[0], oldPods[0]
 	switch {
 	case !oldPod.Ready:
-		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is not ready, so pod %s of revision %s replaces it",
+		p.deletePod(oldPod, reasons.RollingUpdate, fmt.Sprintf("pod %s of revision %s is not ready, so pod %s of revision %s replaces it",
 			oldPod.Name, p.title(oldPod.Revision), newPod.Name, p.title(newPod.Revision)))
 	case !p.attempt.isAvailable(newPod):
 		p.attempt.awaitAvailable(newPod)
@@ -214,7 +215,7 @@ func (p *planner) prunePair(live []Pod) {
 	case p.isPaused():
 		p.blocked = cause{code: CodePaused}
 	default:
-		p.deletePod(oldPod, ReasonUpdate, fmt.Sprintf("pod %s of revision %s is available and replaces pod %s of revision %s",
+		p.deletePod(oldPod, reasons.RollingUpdate, fmt.Sprintf("pod %s of revision %s is available and replaces pod %s of revision %s",
 			newPod.Name, p.title(newPod.Revision), oldPod.Name, p.title(oldPod.Revision)))
 		p.wakeAfter(time.Millisecond) // the old pod is terminating by then, which ends the host's turn
 	}
@@ -264,7 +265,7 @@ func (p *planner) replacePod(old Pod, surging bool) {
 	if surging && p.revisionToCreate() == p.view.Revision {
 		p.createPod(why)
 	} else {
-		p.deletePod(old, ReasonUpdate, why)
+		p.deletePod(old, reasons.RollingUpdate, why)
 	}
 }
 
@@ -315,7 +316,7 @@ func (p *planner) createPod(message string) {
 	if p.isGated() && p.hasPendingUpdate() && p.view.Config != "" {
 		message += p.describeUnversioned(revision)
 	}
-	p.Actions = append(p.Actions, Action{Kind: Create, Revision: revision, Reason: ReasonCreate, Message: message})
+	p.Actions = append(p.Actions, Action{Kind: Create, Revision: revision, Reason: reasons.SuccessfulCreate, Message: message})
 }
 
 func (p *planner) deletePod(pod Pod, reason, message string) {
@@ -338,7 +339,7 @@ func (p *planner) isTerminating(pod Pod) bool { return pod.Terminating || p.dele
 func (p *planner) restorePrevious() {
 	for _, pod := range p.pods {
 		if p.isCurrent(pod) && !pod.Terminating {
-			p.deletePod(pod, ReasonUpdate, fmt.Sprintf("this host has reached no host outside its wave for %s since it got pod %s",
+			p.deletePod(pod, reasons.RollingUpdate, fmt.Sprintf("this host has reached no host outside its wave for %s since it got pod %s",
 				p.attempt.maxSilence(), pod.Name))
 		}
 	}

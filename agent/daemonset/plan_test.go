@@ -9,6 +9,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // planCase is one observation and what Plan says to it. Names in brackets are Kubernetes' tests of the same claim.
@@ -322,10 +324,10 @@ func TestPlanChangesNothingItIsGiven(t *testing.T) {
 }
 
 func TestEventType(t *testing.T) {
-	if got := (Action{Reason: ReasonFailed}).EventType(); got != corev1.EventTypeWarning {
+	if got := (Action{Reason: reasons.FailedDaemonPod}).EventType(); got != corev1.EventTypeWarning {
 		t.Errorf("a failed pod is reported as %s", got)
 	}
-	if got := (Action{Reason: ReasonCreate}).EventType(); got != corev1.EventTypeNormal {
+	if got := (Action{Reason: reasons.SuccessfulCreate}).EventType(); got != corev1.EventTypeNormal {
 		t.Errorf("a new pod is reported as %s", got)
 	}
 }

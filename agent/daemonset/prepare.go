@@ -26,7 +26,7 @@ func (p *planner) prepareNextPod() {
 	kind := p.missingPreparation()
 	if prepares && kind != "" {
 		message := fmt.Sprintf("preparing revision %s before this host is updated", p.title(p.view.Revision))
-		p.Actions = append(p.Actions, Action{Kind: kind, Revision: p.view.Revision, Reason: ReasonPrepare, Message: message})
+		p.Actions = append(p.Actions, Action{Kind: kind, Revision: p.view.Revision, Reason: reasons.Preparing, Message: message})
 	}
 	p.discardImages(prepares) // last, so that a pull of an image that both need continues
 }
@@ -85,7 +85,7 @@ func (p *planner) discardImages(needed bool) {
 }
 
 func (p *planner) addDiscard(w Warm, message string) {
-	p.Actions = append(p.Actions, Action{Kind: Discard, UID: w.UID, Reason: ReasonPrepare, Message: message})
+	p.Actions = append(p.Actions, Action{Kind: Discard, UID: w.UID, Reason: reasons.Preparing, Message: message})
 }
 
 func (p *planner) isCurrentWarm(w Warm) bool {

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"pgregory.net/rapid"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -110,7 +111,7 @@ func checkActions(t *rapid.T, v View, d Decision, pods []Pod) {
 			t.Fatalf("deletes what is not there or told already: %+v", a)
 		}
 		deleted[a.UID] = true
-		if a.Reason != ReasonUpdate {
+		if a.Reason != reasons.RollingUpdate {
 			continue
 		}
 		healthy := pods[i].Ready && !t0.Before(pods[i].ReadySince.Add(time.Duration(v.DaemonSet.Spec.MinReadySeconds)*time.Second))
@@ -264,8 +265,8 @@ func TestSumProperties(t *testing.T) {
 		ds := drawDS(t)
 		ds.Generation = 3
 		words := drawWords(t)
-		sum := Sum(ds, words)
-		if again := Sum(ds, rapid.Permutation(words).Draw(t, "order")); !reflect.DeepEqual(sum, again) {
+		sum := sumOf(ds, words)
+		if again := sumOf(ds, rapid.Permutation(words).Draw(t, "order")); !reflect.DeepEqual(sum, again) {
 			t.Fatalf("another order of the hosts makes another status:\n%+v\n%+v", sum, again)
 		}
 		if sum.NumberAvailable > sum.NumberReady || sum.NumberReady > sum.CurrentNumberScheduled || sum.CurrentNumberScheduled > sum.DesiredNumberScheduled ||
@@ -303,7 +304,7 @@ func checkRest(t *rapid.T, ds *appsv1.DaemonSet, words []Status, sum appsv1.Daem
 			looked = append(looked, s)
 		}
 	}
-	if brief, _ := SumWith(ds, looked, rest); !reflect.DeepEqual(brief, sum) {
+	if brief, _ := Sum(ds, looked, rest); !reflect.DeepEqual(brief, sum) {
 		t.Fatalf("%d done and %d away hosts make another status when they are only counted:\n%+v\n%+v", rest.Done, rest.Away, brief, sum)
 	}
 }
@@ -316,7 +317,7 @@ func checkSilence(t *rapid.T, ds *appsv1.DaemonSet, words []Status, before appsv
 	silent := slices.Clone(words)
 	i := rapid.IntRange(0, len(words)-1).Draw(t, "falls silent")
 	silent[i].Silent = "no word from it since now"
-	after := Sum(ds, silent)
+	after := sumOf(ds, silent)
 	if after.DesiredNumberScheduled != before.DesiredNumberScheduled || after.CurrentNumberScheduled != before.CurrentNumberScheduled ||
 		after.UpdatedNumberScheduled != before.UpdatedNumberScheduled || after.NumberReady > before.NumberReady || after.NumberAvailable > before.NumberAvailable {
 		t.Fatalf("%s falls silent: %s becomes %s", words[i].Node, numbers(before), numbers(after))

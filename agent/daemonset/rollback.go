@@ -88,13 +88,8 @@ func revisionOutcome(ds *appsv1.DaemonSet, statuses []Status, stage Stage) strin
 }
 
 // Judge records the outcome, if it is known, on the current revision before another revision replaces it. statuses are those of all hosts.
-// history is sorted, see NextHistory; it is not changed.
-func Judge(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, statuses []Status) []*appsv1.ControllerRevision {
-	return JudgeInWaves(history, ds, statuses, Stage{})
-}
-
-// JudgeInWaves is Judge for a DaemonSet that may have waves. A revision is not available everywhere while hosts wait for their wave.
-func JudgeInWaves(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, statuses []Status, stage Stage) []*appsv1.ControllerRevision {
+// history is sorted, see NextHistory; it is not changed. A revision is not available everywhere while hosts wait for their wave.
+func Judge(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, statuses []Status, stage Stage) []*appsv1.ControllerRevision {
 	last := len(history) - 1
 	if last < 0 {
 		return history
@@ -145,9 +140,9 @@ func withOutcome(history []*appsv1.ControllerRevision, i int, outcome string) []
 	}
 	history = slices.Clone(history)
 	history[i] = history[i].DeepCopy()
-	delete(history[i].Annotations, AnnotationOutcome)
+	delete(history[i].Annotations, revisionmeta.AnnotationOutcome)
 	if outcome != "" {
-		setAnnotation(&history[i].ObjectMeta.Annotations, AnnotationOutcome, outcome)
+		setAnnotation(&history[i].ObjectMeta.Annotations, revisionmeta.AnnotationOutcome, outcome)
 	}
 	return history
 }
@@ -178,7 +173,9 @@ func healthOf(r *appsv1.ControllerRevision, statuses []Status) (h health) {
 	return h
 }
 
-func outcomeOf(r *appsv1.ControllerRevision) string { return r.Annotations[AnnotationOutcome] }
+func outcomeOf(r *appsv1.ControllerRevision) string {
+	return r.Annotations[revisionmeta.AnnotationOutcome]
+}
 
 // Earlier returns the revisions before the current one, oldest first, and whether the current revision has been available on all hosts. ran
 // is false with RestartsOnConfig if the revision has no snapshots: its ConfigMaps may have changed. history is sorted, see NextHistory.

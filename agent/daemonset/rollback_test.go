@@ -51,7 +51,7 @@ func TestRollback(t *testing.T) {
 			before := ""
 			for _, r := range c.revisions {
 				if before != "" {
-					history = Judge(history, ds, became(before))
+					history = Judge(history, ds, became(before), Stage{})
 				}
 				var img string
 				img, before, _ = strings.Cut(r, " ")
@@ -115,10 +115,10 @@ func TestOutcomeOfWhatNobodyCanMake(t *testing.T) {
 // TestJudge: nothing is noted of what nobody runs, and what was given is not changed.
 func TestJudge(t *testing.T) {
 	history, ds := after("a", "b"), makeDS()
-	if Judge(nil, ds, became(well)) != nil || outcomeOf(Judge(history, ds, []Status{{Node: "a", Generation: 1}})[1]) != "" {
+	if Judge(nil, ds, became(well), Stage{}) != nil || outcomeOf(Judge(history, ds, []Status{{Node: "a", Generation: 1}}, Stage{})[1]) != "" {
 		t.Error("it judges what is not there")
 	}
-	if got := Judge(history, ds, became(badly)); outcomeOf(got[1]) != revisionmeta.OutcomeFailed || outcomeOf(got[0]) != "" || outcomeOf(history[1]) != "" {
+	if got := Judge(history, ds, became(badly), Stage{}); outcomeOf(got[1]) != revisionmeta.OutcomeFailed || outcomeOf(got[0]) != "" || outcomeOf(history[1]) != "" {
 		t.Errorf("got %v, and %v is left", got[1].Annotations, history[1].Annotations)
 	}
 }

@@ -9,6 +9,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // updater is host-01 of a fleet, with an available pod of the older revision and the next one prepared.
@@ -263,7 +265,7 @@ func TestPullingAheadStops(t *testing.T) {
 
 // What the next pod waits for may never answer: by the deadline of a turn its host stands aside.
 func TestAPodThatIsNeverPrepared(t *testing.T) {
-	u := newUpdater(t, makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{AnnotationDeadline: "20"} }), "host-02")
+	u := newUpdater(t, makeDS(func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{protect.Deadline: "20"} }), "host-02")
 	u.o.Warm = []Warm{{UID: "warm", Since: t0, Revision: revB}}
 	if d := u.expect("being prepared"); d.Status.Aside || !d.WakeUp.Equal(t0.Add(20*time.Second)) {
 		t.Errorf("it looks again at %v", d.WakeUp)
@@ -447,7 +449,7 @@ func TestBlocked(t *testing.T) {
 				c.words[0].Code = CodePaused
 			}
 			var got string
-			for _, condition := range Sum(c.ds, c.words).Conditions {
+			for _, condition := range sumOf(c.ds, c.words).Conditions {
 				if condition.Type == ConditionBlocked {
 					got = condition.Reason + ": " + condition.Message
 				}

@@ -5,6 +5,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // This file has the steps of Plan that the planner of Jobs uses too.
@@ -23,7 +25,7 @@ type TimedPlacement struct {
 func PlaceAt(ds *appsv1.DaemonSet, node *corev1.Node, timers map[string]Eviction, now time.Time) TimedPlacement {
 	p := planner{situation: situation{view: View{DaemonSet: ds}, self: Self{node}, now: now}}
 	p.evaluatePlacement(ds, timers)
-	return TimedPlacement{p.placement, p.deleteReason == ReasonEviction, p.Evictions, p.wakeUp}
+	return TimedPlacement{p.placement, p.deleteReason == reasons.TaintManagerEviction, p.Evictions, p.wakeUp}
 }
 
 // StatusOf returns a status that has only the placement and the fields that describe a pod. pod may be nil.

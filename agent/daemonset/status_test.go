@@ -3,6 +3,7 @@ package daemonset
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -266,7 +267,7 @@ func TestSum(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := Sum(c.ds, c.statuses)
+			got := sumOf(c.ds, c.statuses)
 			if numbers(got) != c.numbers {
 				t.Errorf("got  %s\nwant %s", numbers(got), c.numbers)
 			}
@@ -297,7 +298,7 @@ func TestConditionsKeepTheirTransitionTime(t *testing.T) {
 			return s
 		}(), at(12)},
 	} {
-		ds.Status = Sum(ds, []Status{step.status})
+		ds.Status = sumOf(ds, []Status{step.status})
 		if got := ds.Status.Conditions[0].LastTransitionTime; !got.Equal(&step.want) {
 			t.Errorf("%s: got %v, want %v", step.name, got, step.want)
 		}
@@ -308,9 +309,15 @@ func TestConditionsKeepTheirTransitionTime(t *testing.T) {
 func TestConditionsBeforeAnyHostHasSpoken(t *testing.T) {
 	ds := makeDS()
 	ds.CreationTimestamp = metav1.NewTime(t0.Add(time.Hour))
-	for _, c := range Sum(ds, []Status{{Node: "a", Unheard: true}}).Conditions {
+	for _, c := range sumOf(ds, []Status{{Node: "a", Unheard: true}}).Conditions {
 		if !c.LastTransitionTime.Equal(&ds.CreationTimestamp) {
 			t.Errorf("%s has the time %v", c.Type, c.LastTransitionTime)
 		}
 	}
+}
+
+// sumOf is Sum for a status of every host. It leaves the statuses unchanged.
+func sumOf(ds *appsv1.DaemonSet, statuses []Status) appsv1.DaemonSetStatus {
+	sum, _ := Sum(ds, slices.Clone(statuses), Rest{})
+	return sum
 }

@@ -31,15 +31,10 @@ const (
 	maxReason = 200
 )
 
-// Sum combines the statuses of the fleet's hosts into the DaemonSet's status. It needs one for each member, see Status.Silent and
-// Status.Unheard. ds.Status is the previous result; only its conditions' transition times and its collision count are used.
-func Sum(ds *appsv1.DaemonSet, statuses []Status) appsv1.DaemonSetStatus {
-	sum, _ := SumWith(ds, slices.Clone(statuses), Rest{})
-	return sum
-}
-
-// SumWith is Sum with some hosts summarized in rest. It also returns the position of an update in waves. It modifies statuses.
-func SumWith(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonSetStatus, Position) {
+// Sum combines the statuses of the fleet's hosts into the DaemonSet's status, and returns the position of an update in waves. Each member
+// needs a status, see Status.Silent and Status.Unheard, or must be summarized in rest. ds.Status is the previous result; only its
+// conditions' transition times and its collision count are used. Sum modifies statuses.
+func Sum(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonSetStatus, Position) {
 	current := ""
 	if rest.Done > 0 {
 		current = rest.Revision

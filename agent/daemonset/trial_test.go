@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -23,7 +24,7 @@ type canary struct {
 func newCanary(t *testing.T, annotations map[string]string, change ...func(*updater)) *canary {
 	t.Helper()
 	ds := makeDS()
-	ds.Annotations = map[string]string{AnnotationWaves: "!other", AnnotationWaveSoak: "10m", AnnotationOnFailure: "Rollback"}
+	ds.Annotations = map[string]string{protect.Waves: "!other", protect.WaveSoak: "10m", protect.OnFailure: "Rollback"}
 	maps.Copy(ds.Annotations, annotations)
 	c := &canary{updater: newUpdater(t, ds, "host-02", "host-03"), started: t0}
 	c.view.Waves, c.view.Common.Stage = WavesOf(ds), Stage{Waves: 2, Number: 1}
@@ -193,7 +194,7 @@ func TestAPassedCanaryDoesNotSoakAgain(t *testing.T) {
 	if d := c.readyFor(time.Minute); d.Stage != 2 {
 		t.Errorf("after a restart: %s", d.Status.Reason)
 	}
-	c.write(map[string]string{AnnotationWaveSoak: "1h"})
+	c.write(map[string]string{protect.WaveSoak: "1h"})
 	if d := c.plan(); d.Status.Code != CodeSoaking {
 		t.Errorf("a longer soak time does not apply: %q", d.Status.Reason)
 	}
@@ -211,7 +212,7 @@ func TestTwoEvictionsAreUnstable(t *testing.T) {
 }
 
 func TestMaxRestartsThatIsSet(t *testing.T) {
-	c := newCanary(t, map[string]string{AnnotationMaxRestarts: "2"})
+	c := newCanary(t, map[string]string{protect.MaxRestarts: "2"})
 	for exits := 1; exits <= 3; exits++ {
 		c.wait(time.Second)
 		d := c.exit(78)
@@ -223,7 +224,7 @@ func TestMaxRestartsThatIsSet(t *testing.T) {
 			t.Fatalf("after %d exits: rollback %t, report %+v, want %+v", exits, d.Rollback, got, want)
 		}
 	}
-	c.write(map[string]string{AnnotationMaxRestarts: "3"})
+	c.write(map[string]string{protect.MaxRestarts: "3"})
 	if c.plan().Status.Stuck {
 		t.Error("a higher limit does not apply")
 	}
@@ -231,7 +232,7 @@ func TestMaxRestartsThatIsSet(t *testing.T) {
 
 func TestMaxRestartsWithHold(t *testing.T) {
 	for limit, want := range map[string]bool{"": false, "5": true} {
-		c := newCanary(t, map[string]string{AnnotationWaveSoak: "Hold", AnnotationMaxRestarts: limit})
+		c := newCanary(t, map[string]string{protect.WaveSoak: "Hold", protect.MaxRestarts: limit})
 		for range 6 {
 			c.readyFor(time.Hour)
 			c.exit(1)
@@ -243,7 +244,7 @@ func TestMaxRestartsWithHold(t *testing.T) {
 }
 
 func TestAHaltEndsWithACleanSoak(t *testing.T) {
-	c := newCanary(t, map[string]string{AnnotationOnFailure: "Halt", AnnotationMaxRestarts: "0"})
+	c := newCanary(t, map[string]string{protect.OnFailure: "Halt", protect.MaxRestarts: "0"})
 	c.readyFor(time.Minute)
 	c.exit(1)
 	if d := c.readyFor(9 * time.Minute); !d.Status.Stuck {
@@ -262,7 +263,7 @@ func TestNothingPostponesTheDeadline(t *testing.T) {
 		"a deletion":             func(c *canary) { c.pod().Terminating = true; c.plan(); c.newPod() },
 	} {
 		for _, wasAvailable := range []bool{false, true} {
-			c := newCanary(t, map[string]string{AnnotationMaxRestarts: "100"})
+			c := newCanary(t, map[string]string{protect.MaxRestarts: "100"})
 			if wasAvailable {
 				c.readyFor(time.Minute)
 				c.loseReadiness()
@@ -334,7 +335,7 @@ func TestALaterWaveDoesNotWaitForAFewFailingHosts(t *testing.T) {
 			hosts = append(hosts, fmt.Sprintf("host-%02d", i+2))
 		}
 		u := newUpdater(t, makeDS(), hosts...)
-		u.view.DaemonSet.Annotations = map[string]string{AnnotationWaves: "first; second", AnnotationWaveSoak: "10m"}
+		u.view.DaemonSet.Annotations = map[string]string{protect.Waves: "first; second", protect.WaveSoak: "10m"}
 		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 3, Number: 3}
 		for i, node := range hosts {
 			u.hear(node, func(w *PeerStatus) {
@@ -391,7 +392,7 @@ func TestADoorThatDoesNotTryRollsBack(t *testing.T) {
 	for reason, want := range map[string]bool{"CreateContainerConfigErr": true, "ContainerdUnavailable": false, "NotStarted": false} {
 		for name, change := range map[string]func(*appsv1.DaemonSet){"waits": func(*appsv1.DaemonSet) {}, "is not placed": selecting("a", "b")} {
 			u := newGated(t, change)
-			u.view.DaemonSet.Annotations[AnnotationOnFailure] = "Rollback"
+			u.view.DaemonSet.Annotations[protect.OnFailure] = "Rollback"
 			u.hear("host-02", tells(func(s *Status) {
 				s.Revision, s.Updated, s.Aside, s.Code, s.Detail = revA, false, true, CodeAside, reason
 			}))
@@ -405,13 +406,13 @@ func TestADoorThatDoesNotTryRollsBack(t *testing.T) {
 
 func TestARollbackPrefersTheRevisionThatStillWorks(t *testing.T) {
 	first, second := makeDS(image("first")), makeDS(image("second"))
-	history := NextHistory(Judge(NextHistory(nil, first, nil), first, became(well)), second, nil)
+	history := NextHistory(Judge(NextHistory(nil, first, nil), first, became(well), Stage{}), second, nil)
 	statuses := became(well)
 	for i := range statuses {
 		statuses[i].Revision, statuses[i].Unstable = RevisionHash(history[1]), true // an outage
 	}
 	third := makeDS(image("third"))
-	history = NextHistory(Judge(history, second, statuses), third, nil)
+	history = NextHistory(Judge(history, second, statuses, Stage{}), third, nil)
 	statuses[0].Revision, statuses[0].Stuck, statuses[1].Updated = RevisionHash(history[2]), true, false
 	for recovered, want := range map[bool]string{true: "second", false: "first"} {
 		statuses[1].Unstable = !recovered
@@ -423,7 +424,7 @@ func TestARollbackPrefersTheRevisionThatStillWorks(t *testing.T) {
 
 func TestAWaveIsNotStuckBeforeTheStatusesArrive(t *testing.T) {
 	ds := makeDS()
-	ds.Annotations = map[string]string{AnnotationWaves: "canary", AnnotationWaveSoak: "10m"}
+	ds.Annotations = map[string]string{protect.Waves: "canary", protect.WaveSoak: "10m"}
 	door := Status{Node: "door", Generation: 1, Placed: true, HasPod: true, Available: true, Aside: true, Revision: revA, Code: CodeWave, Detail: "2/2"}
 	for name, canary := range map[string]Status{
 		"has sent no status": {Unheard: true, Silent: "unreachable"},
@@ -431,7 +432,7 @@ func TestAWaveIsNotStuckBeforeTheStatusesArrive(t *testing.T) {
 	} {
 		for recent, want := range map[bool]string{true: WaveOpen, false: WaveStuck} {
 			course := WaveProgress{Waves: WavesOf(ds), Stage: Stage{Waves: 2, Number: 1}, Recent: recent}
-			if _, at := SumWith(ds, []Status{door, canary}, Rest{Course: course}); at.State != want {
+			if _, at := Sum(ds, []Status{door, canary}, Rest{Course: course}); at.State != want {
 				t.Errorf("the canary %s, recent %t: the wave is %s, want %s", name, recent, at.State, want)
 			}
 		}
@@ -448,7 +449,7 @@ func TestOnlyAHostThatTriesAnnouncesAFailure(t *testing.T) {
 		"a host before its wave": {"ErrImagePull: not found", "other", false},
 	} {
 		u := newUpdater(t, makeDS(withRollback), "host-02")
-		u.view.DaemonSet.Annotations[AnnotationWaves] = c.waves
+		u.view.DaemonSet.Annotations[protect.Waves] = c.waves
 		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 2, Number: 1}
 		u.o.Warm = []Warm{{UID: "warm", Revision: revB, Since: t0, Trouble: c.trouble, TroubleSince: t0}}
 		if at := u.planAfter(time.Minute).Status.Trial.FailsAt; at.Equal(t0.Add(defaultDeadline)) != c.want {

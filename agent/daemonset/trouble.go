@@ -20,7 +20,7 @@ const (
 
 // trouble summarizes the disruptions of the watched pod after its start.
 type trouble struct {
-	// Began is the first of the latest series of disruptions, which are less than repeatTime apart. HasExit: not all of them are losses of
+	// Began is the first of the latest series of disruptions, which are less than trial.RepeatTime apart. HasExit: not all of them are losses of
 	// readiness.
 	Began   time.Time `json:",omitzero"`
 	HasExit bool      `json:",omitempty"`
@@ -39,7 +39,7 @@ func (a *attempt) recordTrouble(before trial.Record, exit trial.Exit) {
 	if !a.isProtected() || r.Late == 0 {
 		return
 	}
-	beginsSeries := t.Began.IsZero() || r.Last.Sub(before.Last) >= repeatTime
+	beginsSeries := t.Began.IsZero() || r.Last.Sub(before.Last) >= trial.RepeatTime
 	if beginsSeries {
 		t.Began, t.HasExit = r.Last, false
 	}

@@ -21,9 +21,6 @@ const (
 	NodePodsUnstable corev1.NodeConditionType = reasons.PodsUnstable
 )
 
-// ReasonUnstable is the WhyHost.Reason of a host whose pod is unstable.
-const ReasonUnstable = reasons.Unstable
-
 // Instability returns a pod's condition PodUnstable; nil if the pod is stable.
 func Instability(p *corev1.Pod) *corev1.PodCondition {
 	for i := range p.Status.Conditions {

@@ -1,6 +1,11 @@
 package daemonset
 
-import "time"
+import (
+	"time"
+
+	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/protect"
+)
 
 // This file decides whether the failure of a watched pod halts the update or fails the revision.
 
@@ -29,7 +34,7 @@ const (
 	// outageDelay is how long a host waits for the statuses of old pods that failed together with its own pod.
 	outageDelay = 5 * time.Second
 	// outageRecovery is how long a pod may still fail after the old pods have recovered. It may be in a long back-off.
-	outageRecovery = repeatTime + minWatchTime
+	outageRecovery = trial.RepeatTime + protect.MinWatchTime
 )
 
 // haltsUpdate reports whether this host's pod has the current revision, and has failed in a way that halts the update.
@@ -76,7 +81,7 @@ func (a *attempt) judgeUpdate(pod Pod) {
 	case oldPods == oldPodsWork:
 		a.failRevisionAfter(outageDelay)
 	case oldPods == oldPodsMayFail:
-		a.failRevisionAfter(minWatchTime)
+		a.failRevisionAfter(protect.MinWatchTime)
 	}
 }
 

@@ -10,12 +10,6 @@ import (
 // This file begins and ends the watch of a new pod, and moves the pod from phase to phase. judge.go decides whether the pod has failed, and
 // verdict.go what that means for the update. See "Late failures" in docs/design/rollouts.md.
 
-const (
-	minWatchTime = protect.MinWatchTime
-	// repeatTime is how long the watch lasts after a single failure. A second failure within this time makes a pod unstable.
-	repeatTime = trial.RepeatTime
-)
-
 // watch is a host's memory of the pod that an update gave it; zero if no pod is watched. It also covers a pod that is recreated.
 type watch struct {
 	Revision string
@@ -208,7 +202,7 @@ func (a *attempt) recordResumption(pod Pod) {
 	w.Started = a.now
 	// A failure may need that much uptime.
 	if w.resumedInTime() {
-		w.extendTo(a.now.Add(minWatchTime))
+		w.extendTo(a.now.Add(protect.MinWatchTime))
 	}
 }
 

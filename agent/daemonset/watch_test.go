@@ -7,6 +7,8 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // newWatcher returns a host that has replaced its pod a minute ago, in a fleet whose other hosts are done.
@@ -16,7 +18,7 @@ func newWatcher(t *testing.T, hosts int) *updater {
 		others = append(others, fmt.Sprintf("host-%02d", i+2))
 	}
 	u := newUpdater(t, makeDS(), others...)
-	u.view.DaemonSet.Annotations = map[string]string{AnnotationOnFailure: "Rollback", AnnotationDeadline: "15"}
+	u.view.DaemonSet.Annotations = map[string]string{protect.OnFailure: "Rollback", protect.Deadline: "15"}
 	u.expect("", takeDown)
 	for _, node := range others {
 		u.hear(node, done)
@@ -72,7 +74,7 @@ func TestLateFailuresThatAreIgnored(t *testing.T) {
 	for name, change := range map[string]func(*updater){
 		"relabeled":        func(u *updater) { u.view.Revision, u.o.Pods[0].Revision, u.o.Pods[0].Kept = "cccc", "cccc", true },
 		"after a rollback": func(u *updater) { u.view.RolledBackFrom = "cccc" },
-		"after the watch":  func(u *updater) { u.planAfter(minWatchTime) },
+		"after the watch":  func(u *updater) { u.planAfter(protect.MinWatchTime) },
 		"after a long reboot": func(u *updater) {
 			u.o.Memory.Watch.Restart(u.now.Add(time.Hour))
 			u.planAfter(time.Hour)
@@ -147,7 +149,7 @@ func TestRollbackStartsNoOtherRollback(t *testing.T) {
 		history = NextHistory(history, ds, nil)
 	}
 	back, _, _ := Rollback(ds, history, became(badly))
-	history = NextHistory(Judge(history, ds, became(badly)), back, nil)
+	history = NextHistory(Judge(history, ds, became(badly), Stage{}), back, nil)
 	if again, _, whyNot := Rollback(back, history, became(badly)); again != nil || !strings.Contains(whyNot, "result of an automatic rollback") {
 		t.Errorf("the reason is %q", whyNot)
 	}
@@ -157,7 +159,7 @@ func TestRollbackStartsNoOtherRollback(t *testing.T) {
 func TestRollbackSkipsWavesOnlyForTheFailedRevision(t *testing.T) {
 	for revision, want := range map[string]uint{revA: 2, "cccc": 1} {
 		u := newUpdater(t, makeDS(), "host-02")
-		u.view.DaemonSet.Annotations = map[string]string{AnnotationWaves: "zone=a", "picket.io/wave-soak": "Hold"}
+		u.view.DaemonSet.Annotations = map[string]string{protect.Waves: "zone=a", "picket.io/wave-soak": "Hold"}
 		u.view.Waves, u.view.RolledBackFrom = WavesOf(u.view.DaemonSet), revA
 		u.view.Common.Stage = Stage{Waves: 2}
 		u.hear("host-02", tells(func(s *Status) { s.Revision, s.Aside = revision, true }))

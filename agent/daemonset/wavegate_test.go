@@ -6,6 +6,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -15,7 +16,7 @@ const revHeld = "held"
 // newGated returns host-01 in the last wave. The wave of the canary, host-02, is open; host-03 is in the last wave, too.
 func newGated(t *testing.T, change ...func(*appsv1.DaemonSet)) *updater {
 	ds := makeDS(change...)
-	ds.Annotations = map[string]string{AnnotationWaves: "canary", AnnotationWaveSoak: "Hold", AnnotationDeadline: "60"}
+	ds.Annotations = map[string]string{protect.Waves: "canary", protect.WaveSoak: "Hold", protect.Deadline: "60"}
 	u := newUpdater(t, ds, "host-02", "host-03")
 	u.view.Waves, u.view.Common.Stage = WavesOf(ds), Stage{Waves: 2, Number: 1}
 	u.view.Earlier, u.o.Warm = []string{revA, revHeld}, nil
@@ -110,7 +111,7 @@ func TestFallback(t *testing.T) {
 	} {
 		history := after("a", "b", "c")
 		for i, outcome := range outcomes {
-			setAnnotation(&history[i].Annotations, AnnotationOutcome, outcome)
+			setAnnotation(&history[i].Annotations, revisionmeta.AnnotationOutcome, outcome)
 		}
 		if got := Fallback(history); got != RevisionHash(history[want]) {
 			t.Errorf("%q: got %q, want revision %d", outcomes, got, want+1)
@@ -144,7 +145,7 @@ func TestAWaveIsNotStuckWhileItsHostTries(t *testing.T) {
 func TestAWaveWhosePodWasReplacedIsNotSkipped(t *testing.T) {
 	for soaks, want := range map[string]uint{"1m,1m": 3, "1m,Hold": 3, "1m,0s": 5} {
 		u := newUpdater(t, makeDS(), "host-02", "host-03")
-		u.view.DaemonSet.Annotations = map[string]string{AnnotationWaves: "first; second", AnnotationWaveSoak: soaks}
+		u.view.DaemonSet.Annotations = map[string]string{protect.Waves: "first; second", protect.WaveSoak: soaks}
 		u.view.Waves, u.view.Common.Stage = WavesOf(u.view.DaemonSet), Stage{Waves: 3, Number: 2}
 		u.hear("host-02", func(w *PeerStatus) { done(w); w.Wave = 1 })
 		u.hear("host-03", func(w *PeerStatus) {

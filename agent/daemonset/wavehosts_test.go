@@ -9,6 +9,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // A wave without hosts is told of with the reason: most often it is a misspelt label.
@@ -27,7 +29,7 @@ func TestHostsByWave(t *testing.T) {
 		{"!zone", "|a b", "wave 1 of 2 (!zone) has no hosts: no host matches" + waits},
 	} {
 		ds := makeDS(func(ds *appsv1.DaemonSet) {
-			ds.Annotations = map[string]string{AnnotationWaves: tt.waves}
+			ds.Annotations = map[string]string{protect.Waves: tt.waves}
 			ds.Spec.Template.Spec.NodeSelector = map[string]string{"disk": "ssd"}
 		})
 		var hosts, doubts []string
@@ -65,7 +67,7 @@ func TestHostsOfWavesWithoutLabels(t *testing.T) {
 		"11%":              "[] warning [host-01 host-02 host-03 host-04] ",
 	} {
 		ds, got := makeDS(), ""
-		ds.Annotations = map[string]string{AnnotationWaves: waves, "picket.io/defaults": "canaries=host-03"}
+		ds.Annotations = map[string]string{protect.Waves: waves, "picket.io/defaults": "canaries=host-03"}
 		for _, w := range HostsByWave(ds, nodes) {
 			got += fmt.Sprint(w.Hosts, " ")
 			if w.Doubt != "" {

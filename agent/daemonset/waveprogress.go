@@ -21,7 +21,7 @@ type WaveProgress struct {
 	Recent  bool // this host has just started or received the version, so it may still lack statuses
 	Window  window.State
 	Check   *wavecheck.Round // this host's last round; nil unless the open wave has a check
-	Failure *failure.Failure // the failure that stands, if any; only NewWhyInWaves reads it
+	Failure *failure.Failure // the failure that stands, if any; only NewWhy reads it
 	// SkipsCanary is set if all hosts get the revision at once although the DaemonSet is protected, as after replace --force.
 	SkipsCanary bool
 }
@@ -63,7 +63,7 @@ func (c WaveProgress) Refusal(all, pending bool) string {
 	_, ok := c.Stage.Promoted(all)
 	switch {
 	case len(c.Waves) == 0:
-		return "the DaemonSet has no waves; define them with the annotation " + AnnotationWaves
+		return "the DaemonSet has no waves; define them with the annotation " + protect.Waves
 	case !pending:
 		return "all hosts already run the current revision"
 	case c.Stage.IsLast() || c.Stage.Number == stageAwaiting(c.Stage.Waves):
@@ -75,13 +75,12 @@ func (c WaveProgress) Refusal(all, pending bool) string {
 	return ""
 }
 
-// These are the states of a wave.
+// These are the states of a wave, besides reasons.Soaking (its pods have to stay available for some time) and reasons.Held (its hosts are
+// updated, and it waits for a promotion).
 const (
-	WaveWaiting = "Waiting"       // it has not begun
-	WaveOpen    = "Open"          // its hosts are updating
-	WaveSoaking = reasons.Soaking // its pods have to stay available for some time
-	WaveHeld    = reasons.Held    // its hosts are updated, and it waits for a promotion
-	WaveStuck   = "Stuck"         // it does not end by itself, because no host has tried the new revision, or cannot begin
+	WaveWaiting = "Waiting" // it has not begun
+	WaveOpen    = "Open"    // its hosts are updating
+	WaveStuck   = "Stuck"   // it does not end by itself, because no host has tried the new revision, or cannot begin
 	WaveDone    = "Done"
 )
 
@@ -90,7 +89,7 @@ const (
 type Position struct {
 	Wave     uint      // the open or next wave, counted from 1
 	State    string    // one of the Wave constants
-	Until    time.Time // the earliest end of a wave that is WaveSoaking
+	Until    time.Time // the earliest end of a wave that is soaking
 	WaitsFor []string  // the hosts that the wave cannot begin or end without
 }
 
@@ -145,11 +144,11 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 	case len(p.WaitsFor) > 0:
 		p.State = WaveOpen
 	case !p.Until.IsZero():
-		p.State = WaveSoaking
+		p.State = reasons.Soaking
 	case c.Untried, wave == 1 && !tried:
 		p.State, p.WaitsFor = c.untriedWave(ds, statuses)
 	case c.Waves[wave-1].Hold:
-		p.State = WaveHeld
+		p.State = reasons.Held
 	default:
 		p.State = WaveOpen // a door is about to end it
 	}
@@ -254,9 +253,9 @@ func (c WaveProgress) describeWave(p Position) string {
 		return title + " begins when " + hostsHave(p.WaitsFor) + " acknowledged it"
 	case p.State == WaveWaiting:
 		return title + " is about to begin"
-	case p.State == WaveSoaking:
+	case p.State == reasons.Soaking:
 		return title + " ends at " + formatTime(p.Until) + " if its pods stay available"
-	case p.State == WaveHeld:
+	case p.State == reasons.Held:
 		return title + " is updated and awaits promotion"
 	case p.State == WaveStuck:
 		return "no host in " + title + " has run the new revision"

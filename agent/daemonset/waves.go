@@ -16,13 +16,6 @@ import (
 )
 
 const (
-	// AnnotationWaves lists label selectors, separated by ";", for updating one group of hosts after another. A host belongs to the first
-	// selector that matches; all other hosts are the last wave. Any wave can also be a percentage, and the first a number of hosts.
-	AnnotationWaves = protect.Waves
-	// AnnotationWaveSoak is how long a wave's pods must be available before the next wave begins: one duration per wave, separated by ",".
-	// The last duration applies to all remaining waves. A wave with the value Hold waits for a promotion.
-	AnnotationWaveSoak = protect.WaveSoak
-
 	hold = "Hold"
 	// maxWaves limits how many selectors there are.
 	maxWaves = 100
@@ -51,7 +44,7 @@ func (w Wave) isGate() bool { return w.Hold || w.Soak > 0 }
 
 // WavesOf returns the waves of a DaemonSet, including the implicit last wave; nil if it has no waves.
 func WavesOf(ds *appsv1.DaemonSet) []Wave {
-	text := protect.Get(ds.Annotations, AnnotationWaves)
+	text := protect.Get(ds.Annotations, protect.Waves)
 	if text == "" || isOnDelete(ds) {
 		return nil
 	}
@@ -64,7 +57,7 @@ func WavesOf(ds *appsv1.DaemonSet) []Wave {
 			waves[0].selects = labels.NewSelector().Add(*named) // otherwise no door has found a canary yet
 		}
 	}
-	soaks, _ := ParseWaveSoak(protect.Get(ds.Annotations, AnnotationWaveSoak))
+	soaks, _ := ParseWaveSoak(protect.Get(ds.Annotations, protect.WaveSoak))
 	for i := range waves {
 		if len(soaks) > 0 {
 			soak := soaks[min(i, len(soaks)-1)]
@@ -75,7 +68,7 @@ func WavesOf(ds *appsv1.DaemonSet) []Wave {
 	return append(waves, Wave{selects: labels.Everything()})
 }
 
-// ParseWaves parses the value of AnnotationWaves. The result does not include the implicit last wave.
+// ParseWaves parses the value of protect.Waves. The result does not include the implicit last wave.
 func ParseWaves(text string) ([]Wave, error) {
 	var waves []Wave
 	for part := range strings.SplitSeq(strings.TrimSuffix(strings.TrimSpace(text), ";"), ";") {
@@ -115,7 +108,7 @@ func parseWave(text string, earlier []Wave) (Wave, error) {
 	return Wave{Selector: text, selects: selects}, nil
 }
 
-// ParseWaveSoak parses the value of AnnotationWaveSoak into waves that have only Soak and Hold set.
+// ParseWaveSoak parses the value of protect.WaveSoak into waves that have only Soak and Hold set.
 func ParseWaveSoak(text string) ([]Wave, error) {
 	if text == "" {
 		return nil, nil

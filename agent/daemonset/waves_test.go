@@ -7,11 +7,13 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 func withWaves(waves, soak string) *appsv1.DaemonSet {
 	return makeDS(func(ds *appsv1.DaemonSet) {
-		ds.Annotations = map[string]string{AnnotationWaves: waves, AnnotationWaveSoak: soak}
+		ds.Annotations = map[string]string{protect.Waves: waves, protect.WaveSoak: soak}
 	})
 }
 
@@ -37,7 +39,7 @@ func TestWavesOf(t *testing.T) {
 	if waves := WavesOf(withWaves("canary", "1h, 5m, 0s")); waves[0].Soak != time.Hour || waves[1].Soak != 0 {
 		t.Errorf("%+v", waves)
 	}
-	for _, none := range []*appsv1.DaemonSet{makeDS(), withWaves("", "10m"), makeDS(deleting, func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{AnnotationWaves: "a"} })} {
+	for _, none := range []*appsv1.DaemonSet{makeDS(), withWaves("", "10m"), makeDS(deleting, func(ds *appsv1.DaemonSet) { ds.Annotations = map[string]string{protect.Waves: "a"} })} {
 		if waves := WavesOf(none); waves != nil {
 			t.Errorf("%+v", waves)
 		}

@@ -44,7 +44,7 @@ func (w *Why) OmitWell() {
 	all := len(w.Hosts)
 	w.Hosts = slices.DeleteFunc(w.Hosts, func(h WhyHost) bool {
 		isNotable := h.Reason != "" || h.LabelsChanged || h.Anomaly
-		isDone := h.Placed && h.Current && h.State == HostAvailable
+		isDone := h.Placed && h.Current && h.State == reasons.Available
 		return isDone && !isNotable
 	})
 	w.Omitted = all - len(w.Hosts)
@@ -52,7 +52,9 @@ func (w *Why) OmitWell() {
 
 // WhyRollout describes the rollout as a whole.
 type WhyRollout struct {
-	State   string `json:"state"`   // one of the Rollout constants
+	// State is Complete, Progressing, Blocked, Held, Paused, WaitingForDelete, NoHosts, WaitingForWindow, WaitingForReboot or RolledBack,
+	// from package reasons.
+	State   string `json:"state"`
 	Message string `json:"message"` // one sentence
 	// Command is a command that lets the rollout continue, if there is one.
 	Command      string `json:"command,omitempty"`
@@ -64,19 +66,6 @@ type WhyRollout struct {
 	// Files names the manifest files that made the last change, if files made it.
 	Files string `json:"files,omitempty"`
 }
-
-// These are the states of a rollout.
-const (
-	RolloutComplete    = reasons.Complete
-	RolloutProgressing = reasons.Progressing
-	RolloutBlocked     = reasons.Blocked
-	RolloutHeld        = reasons.Held // a user decides whether the next wave begins
-	RolloutPaused      = reasons.Paused
-	RolloutOnDelete    = reasons.WaitingForDelete
-	RolloutNoHosts     = reasons.NoHosts          // no host runs the DaemonSet; that is not a failure
-	RolloutWindow      = reasons.WaitingForWindow // the maintenance window is closed
-	RolloutRebooting   = reasons.WaitingForReboot // it is complete on all hosts except those that reboot on purpose
-)
 
 // WhyImage is the digest that all hosts use for a tag.
 type WhyImage struct {
@@ -102,7 +91,8 @@ type WhyHost struct {
 	Revision     int64  `json:"revision,omitempty"` // 0 if it is no longer in the history
 	RevisionHash string `json:"revisionHash,omitempty"`
 	Current      bool   `json:"current"`
-	State        string `json:"state"` // one of the Host constants
+	// State is Available, Ready, NotReady, Updating, Terminating, Failed, Silent, NoPod, NotPlaced or Rebooting, from package reasons.
+	State string `json:"state"`
 	// Since is when that state began, as far as is known.
 	Since *metav1.Time `json:"since,omitempty"`
 	// Until is when the host's soak time, minReadySeconds or back-off ends. FailsAt is when its new pod fails unless it becomes available.
@@ -125,27 +115,8 @@ type WhyHost struct {
 	LabelsChanged bool `json:"labelsChanged,omitempty"`
 }
 
-// These are the states of a host.
-const (
-	HostAvailable   = reasons.Available
-	HostReady       = reasons.Ready // not yet for minReadySeconds
-	HostNotReady    = reasons.NotReady
-	HostUpdating    = reasons.Updating // it is in its turn, and nothing is wrong with its new pod so far
-	HostTerminating = reasons.Terminating
-	HostFailed      = reasons.Failed // its new pod was not available in time
-	HostSilent      = reasons.Silent // it is unreachable; its pods continue to run
-	HostNoPod       = reasons.NoPod
-	HostNotPlaced   = reasons.NotPlaced
-	HostRebooting   = reasons.Rebooting // it reboots on purpose, and its pod is not available yet
-)
-
 // NewWhy returns the Why of a DaemonSet with its history. statuses are in the order of the hosts' turns; nodes are keyed by name.
-func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node) *Why {
-	return NewWhyInWaves(ds, history, statuses, nodes, WaveProgress{})
-}
-
-// NewWhyInWaves is NewWhy for a DaemonSet that may have waves.
-func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node, course WaveProgress) *Why {
+func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node, course WaveProgress) *Why {
 	if course.Window.Closed {
 		statuses = slices.Clone(statuses)
 		course.addWindow(statuses)
@@ -160,7 +131,7 @@ func NewWhyInWaves(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, s
 	for _, w := range statuses {
 		why.Hosts = append(why.Hosts, b.describeHost(w, nodes[w.Node]))
 	}
-	if why.Rollout.State == RolloutNoHosts {
+	if why.Rollout.State == reasons.NoHosts {
 		why.Rollout.Message, why.Rollout.Command = b.noHosts(why.Hosts)
 	}
 	b.addWaves(why)
@@ -220,10 +191,10 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) WhyHost {
 	h.Compared = w.Trial.Health.Has(trial.Compared)
 	h.Anomaly = w.isAnomalous()
 	if w.isUnstable() && !w.Code.isError() { // a container's error is more specific
-		h.Reason, h.Message = ReasonUnstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+withPrefix("; ", h.Message)
+		h.Reason, h.Message = reasons.Unstable, unstableText(h.Pod, failsRepeatedly, w.Restarts)+withPrefix("; ", h.Message)
 		h.Since = nil // the status has only the time of the last change of readiness
 	}
-	troubled := h.State == HostNotReady || h.State == HostFailed || h.Reason == ReasonUnstable
+	troubled := h.State == reasons.NotReady || h.State == reasons.Failed || h.Reason == reasons.Unstable
 	if troubled && !w.Trial.Since.IsZero() {
 		h.Since = &metav1.Time{Time: w.Trial.Since} // a restart does not begin the problem again
 	}
@@ -317,25 +288,25 @@ func chosenBy(spec *corev1.PodSpec, node *corev1.Node) string {
 func stateOf(w Status) string {
 	switch {
 	case w.isAwayForReboot():
-		return HostRebooting
+		return reasons.Rebooting
 	case w.Silent != "":
-		return HostSilent
+		return reasons.Silent
 	case w.Stuck:
-		return HostFailed
+		return reasons.Failed
 	case w.Updating && !w.newPodFails():
-		return HostUpdating
+		return reasons.Updating
 	case !w.HasPod && !w.Placed && !w.Unheard:
-		return HostNotPlaced
+		return reasons.NotPlaced
 	case !w.HasPod:
-		return HostNoPod
+		return reasons.NoPod
 	case w.Terminating:
-		return HostTerminating
+		return reasons.Terminating
 	case w.Available:
-		return HostAvailable
+		return reasons.Available
 	case w.Ready:
-		return HostReady
+		return reasons.Ready
 	}
-	return HostNotReady
+	return reasons.NotReady
 }
 
 // isAwayForReboot reports whether a reboot explains why a host is unreachable or has no available pod.

@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -65,36 +67,36 @@ func TestWhyInOneSentence(t *testing.T) {
 		words                   []Status
 		state, message, command string
 	}{
-		{"done", nil, []Status{whyWord("a", current, true), whyWord("b", current, true)}, RolloutComplete, "complete: 2 of 2 pods are updated to revision 2 and available", ""},
-		{"a turn", nil, []Status{whyWord("a", current, true), whyWord("b", old, false, updating), whyWord("c", old, false)}, RolloutProgressing, "1 of 3 pods are updated; b is updating", ""},
-		{"two turns", nil, []Status{whyWord("a", old, false, updating), whyWord("b", old, false, updating)}, RolloutProgressing, "0 of 2 pods are updated; a, b are updating", ""},
-		{"just written", nil, []Status{whyWord("a", old, false), whyWord("b", old, false, unheard)}, RolloutProgressing, "0 of 2 pods are updated; b has not acknowledged the latest change yet", ""},
-		{"not ready yet", nil, []Status{whyWord("a", current, true), whyWord("b", current, true, func(w *Status) { w.Available = false })}, RolloutProgressing, "2 of 2 pods are updated, 1 available; not available: b", ""},
-		{"paused", annotated, []Status{whyWord("a", current, true), whyWord("b", old, false)}, RolloutPaused, "paused: 1 of 2 pods are updated", "picket rollout resume ds/web"},
-		{"on delete", onDelete, []Status{whyWord("a", current, true), whyWord("b", old, false)}, RolloutOnDelete, "1 of 2 pods are updated; the other pods are replaced when you delete them (OnDelete)", "picket delete pod " + PodName("web", whyUID)},
+		{"done", nil, []Status{whyWord("a", current, true), whyWord("b", current, true)}, reasons.Complete, "complete: 2 of 2 pods are updated to revision 2 and available", ""},
+		{"a turn", nil, []Status{whyWord("a", current, true), whyWord("b", old, false, updating), whyWord("c", old, false)}, reasons.Progressing, "1 of 3 pods are updated; b is updating", ""},
+		{"two turns", nil, []Status{whyWord("a", old, false, updating), whyWord("b", old, false, updating)}, reasons.Progressing, "0 of 2 pods are updated; a, b are updating", ""},
+		{"just written", nil, []Status{whyWord("a", old, false), whyWord("b", old, false, unheard)}, reasons.Progressing, "0 of 2 pods are updated; b has not acknowledged the latest change yet", ""},
+		{"not ready yet", nil, []Status{whyWord("a", current, true), whyWord("b", current, true, func(w *Status) { w.Available = false })}, reasons.Progressing, "2 of 2 pods are updated, 1 available; not available: b", ""},
+		{"paused", annotated, []Status{whyWord("a", current, true), whyWord("b", old, false)}, reasons.Paused, "paused: 1 of 2 pods are updated", "picket rollout resume ds/web"},
+		{"on delete", onDelete, []Status{whyWord("a", current, true), whyWord("b", old, false)}, reasons.WaitingForDelete, "1 of 2 pods are updated; the other pods are replaced when you delete them (OnDelete)", "picket delete pod " + PodName("web", whyUID)},
 		{
 			"lost in its turn", nil,
 			[]Status{whyWord("a", current, true), whyWord("b", old, false, updating, gone), whyWord("c", old, false, says(CodeFailed, "b"))},
-			RolloutBlocked, "blocked: 1 of 3 pods are updated; waiting for unreachable hosts that may come back: b", "picket delete node b  # only if the host is permanently gone",
+			reasons.Blocked, "blocked: 1 of 3 pods are updated; waiting for unreachable hosts that may come back: b", "picket delete node b  # only if the host is permanently gone",
 		},
-		{"lost before the update", nil, []Status{whyWord("a", old, false, updating), whyWord("b", old, false, unheard, gone)}, RolloutProgressing, "0 of 2 pods are updated; a is updating", ""},
-		{"stuck", elsewhere, []Status{whyWord("a", current, true, stuck), whyWord("b", old, false, says(CodeHalted, "a"))}, RolloutBlocked, "blocked: 1 of 2 pods are updated; the new pod on a did not become available in time", "picket rollout undo ds/web -n shop"},
+		{"lost before the update", nil, []Status{whyWord("a", old, false, updating), whyWord("b", old, false, unheard, gone)}, reasons.Progressing, "0 of 2 pods are updated; a is updating", ""},
+		{"stuck", elsewhere, []Status{whyWord("a", current, true, stuck), whyWord("b", old, false, says(CodeHalted, "a"))}, reasons.Blocked, "blocked: 1 of 2 pods are updated; the new pod on a did not become available in time", "picket rollout undo ds/web -n shop"},
 		{
 			"stuck with a ConfigMap", nil,
 			[]Status{whyWord("a", current, true, stuck, onlyConfig), whyWord("b", current, false, onlyConfig, says(CodeHalted, "a"))},
-			RolloutBlocked, "blocked: 1 of 2 pods are updated; the new pod on a did not become available in time; only ConfigMaps or Secrets changed, so fix them and apply them again", "",
+			reasons.Blocked, "blocked: 1 of 2 pods are updated; the new pod on a did not become available in time; only ConfigMaps or Secrets changed, so fix them and apply them again", "",
 		},
 		{
 			"no host can with a ConfigMap", nil,
 			[]Status{whyWord("a", current, false, aside, onlyConfig)},
-			RolloutBlocked, "blocked: 0 of 1 pods are updated; a cannot create the new pod; only ConfigMaps or Secrets changed, so fix them and apply them again", "",
+			reasons.Blocked, "blocked: 0 of 1 pods are updated; a cannot create the new pod; only ConfigMaps or Secrets changed, so fix them and apply them again", "",
 		},
 		{
 			"stuck, and nothing to go back to", func(ds *appsv1.DaemonSet) {
-				ds.Annotations = map[string]string{AnnotationOnFailure: "Rollback", AnnotationOutcome: revisionmeta.OutcomeAvailable}
+				ds.Annotations = map[string]string{protect.OnFailure: "Rollback", revisionmeta.AnnotationOutcome: revisionmeta.OutcomeAvailable}
 			},
 			[]Status{whyWord("a", current, true, stuck), whyWord("b", old, false, says(CodeHalted, "a"))},
-			RolloutBlocked,
+			reasons.Blocked,
 			"blocked: 1 of 2 pods are updated; the new pod on a did not become available in time, and automatic rollback is not possible: revision 2 was available on all hosts before, so its pod template is not the cause",
 			"picket rollout undo ds/web",
 		},
@@ -103,19 +105,19 @@ func TestWhyInOneSentence(t *testing.T) {
 				ds.Annotations = map[string]string{AnnotationRolledBack: old + ">" + current}
 			},
 			[]Status{whyWord("a", current, true), whyWord("b", current, true)},
-			RolloutComplete,
+			reasons.Complete,
 			"complete: 2 of 2 pods are updated to revision 2 and available; rolled back from revision 1, which failed", "",
 		},
-		{"no host can", nil, []Status{whyWord("a", old, false, aside), whyWord("b", old, false, aside)}, RolloutBlocked, "blocked: 0 of 2 pods are updated; a, b cannot create the new pod", "picket rollout undo ds/web"},
-		{"only one host cannot", nil, []Status{whyWord("a", old, false, aside), whyWord("b", current, true)}, RolloutBlocked, "blocked: 1 of 2 pods are updated; a cannot create the new pod", ""},
-		{"one host cannot, the others go on", nil, []Status{whyWord("a", old, false, aside), whyWord("b", old, false, updating)}, RolloutProgressing, "0 of 2 pods are updated; b is updating", ""},
+		{"no host can", nil, []Status{whyWord("a", old, false, aside), whyWord("b", old, false, aside)}, reasons.Blocked, "blocked: 0 of 2 pods are updated; a, b cannot create the new pod", "picket rollout undo ds/web"},
+		{"only one host cannot", nil, []Status{whyWord("a", old, false, aside), whyWord("b", current, true)}, reasons.Blocked, "blocked: 1 of 2 pods are updated; a cannot create the new pod", ""},
+		{"one host cannot, the others go on", nil, []Status{whyWord("a", old, false, aside), whyWord("b", old, false, updating)}, reasons.Progressing, "0 of 2 pods are updated; b is updating", ""},
 	} {
 		var changes []func(*appsv1.DaemonSet)
 		if tt.change != nil {
 			changes = append(changes, tt.change)
 		}
 		q, _, _ := webInTwoRevisions(t, changes...)
-		q.ds.Status, q.statuses = Sum(q.ds, tt.words), tt.words
+		q.ds.Status, q.statuses = sumOf(q.ds, tt.words), tt.words
 		r := q.describeRollout()
 		if r.State != tt.state || r.Message != tt.message || r.Command != tt.command {
 			t.Errorf("%s:\n got %s %q %q\nwant %s %q %q", tt.name, r.State, r.Message, r.Command, tt.state, tt.message, tt.command)
@@ -129,8 +131,8 @@ func TestWhyInOneSentence(t *testing.T) {
 func TestNoUndoWithoutAnEarlierRevision(t *testing.T) {
 	q, _, current := webInTwoRevisions(t)
 	q.history, q.statuses = q.history[1:], []Status{whyWord("a", current, true, updating, func(w *Status) { w.Stuck = true })}
-	q.ds.Status = Sum(q.ds, q.statuses)
-	if r := q.describeRollout(); r.State != RolloutBlocked || r.Command != "" {
+	q.ds.Status = sumOf(q.ds, q.statuses)
+	if r := q.describeRollout(); r.State != reasons.Blocked || r.Command != "" {
 		t.Errorf("got %+v", r)
 	}
 	if c := q.ds.Status.Conditions; slices.ContainsFunc(c, func(c appsv1.DaemonSetCondition) bool { return strings.Contains(c.Message, "undo") }) {
@@ -255,7 +257,7 @@ func TestWhyAHostIsChosen(t *testing.T) {
 }
 
 func TestOmitWell(t *testing.T) {
-	well := WhyHost{Host: "a", Placed: true, Current: true, State: HostAvailable}
+	well := WhyHost{Host: "a", Placed: true, Current: true, State: reasons.Available}
 	old, elsewhere, warned := well, WhyHost{Host: "c"}, well
 	old.Host, old.Current, warned.Host, warned.Reason = "b", false, "d", CodeAside.String()
 	why := &Why{Hosts: []WhyHost{well, old, elsewhere, warned}}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -14,19 +15,19 @@ const manyChanges = 3
 
 // describeDelay completes the description of an update in waves that keeps waiting or beginning again, or that leaves old pods down.
 func (b whyBuilder) describeDelay(r WhyRollout) WhyRollout {
-	isUnderway := r.State == RolloutProgressing || r.State == RolloutBlocked
+	isUnderway := r.State == reasons.Progressing || r.State == reasons.Blocked
 	if b.course.Stage.IsReleased() || !isUnderway {
 		return r
 	}
 	soaksAgain := func(s *Status) bool { return s.Code == CodeSoaking && s.Trial.Disruptions > 1 }
 	delaysWave := func(s *Status) bool { return s.Updating && s.isOldAndDown() }
 	switch overtaken := b.overtakenHosts(); {
-	case r.State == RolloutBlocked:
+	case r.State == reasons.Blocked:
 		// What blocks the update is more important than a delay.
 	case len(overtaken) > 0:
 		r.State = reasons.Delayed
 		r.Message += fmt.Sprintf("; %s changes faster than the waves end, so no change reaches %s", b.describeLastChange(), Named(overtaken))
-		r.Command = promoteCommand(b.ds) + " --all  # skips the waves once; or make fewer changes, or shorten " + AnnotationWaveSoak
+		r.Command = promoteCommand(b.ds) + " --all  # skips the waves once; or make fewer changes, or shorten " + protect.WaveSoak
 	case anyStatus(b.statuses, soaksAgain):
 		r.State = reasons.Delayed
 		r.Message += "; the soak time has begun again several times on " + Named(b.matchingHosts(soaksAgain))

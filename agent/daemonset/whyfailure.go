@@ -57,19 +57,19 @@ func describeCrash(ds *appsv1.DaemonSet, statuses []Status) string {
 
 // CauseOfStatus returns the cause of a host's failure, as far as its status shows it.
 func CauseOfStatus(ds *appsv1.DaemonSet, s Status) failure.Cause {
-	c := failure.Cause{Reason: failure.NotReady}
+	c := failure.Cause{Reason: reasons.NotReady}
 	if s.HasPod && s.Updated {
 		c.Pod = PodName(ds.Name, s.PodUID)
 	}
 	switch last := s.Trial.Cause; {
 	case s.Code == CodeCutOff:
-		c.Reason = failure.CutOff
+		c.Reason = reasons.CutOff
 	case s.Code == CodeAside:
 		c.Reason = CauseOfTrouble(s.Detail).Reason
 	case s.Code.isCreationError():
 		c.Reason = CauseOfTrouble(s.Code.String()).Reason
 	case last.Reason == trial.Evicted:
-		c.Reason = failure.Evicted
+		c.Reason = reasons.Evicted
 	case last.Reason == trial.Exited:
 		c.Reason = failure.Exited
 		c.SetExit(int32(last.ExitCode))
@@ -123,7 +123,7 @@ func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time
 		case status.Ready && running == nil: // an init container that has completed
 			continue
 		case !status.Ready && running != nil && unready.Reason == "":
-			unready = failure.Cause{Reason: failure.NotReady, Container: status.Name, Message: p.Status.Message}
+			unready = failure.Cause{Reason: reasons.NotReady, Container: status.Name, Message: p.Status.Message}
 			if now.Sub(running.StartedAt.Time) >= progressDeadline(ds)/2 {
 				continue // an earlier exit does not explain that
 			}
@@ -140,7 +140,7 @@ func containerCause(ds *appsv1.DaemonSet, s Status, p *corev1.Pod, now time.Time
 		}
 	}
 	if s.Trial.Cause.Reason == trial.NotReady {
-		unready.Reason = failure.NotReady // the pod may be ready again
+		unready.Reason = reasons.NotReady // the pod may be ready again
 		return unready
 	}
 	if last == nil {

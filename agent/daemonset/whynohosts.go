@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// maxExclusions limits how many different causes the message of RolloutNoHosts has.
+// maxExclusions limits how many different causes the message of the state NoHosts has.
 const maxExclusions = 3
 
 // noHosts returns why no host runs a DaemonSet, and a command that shows the hosts' labels or taints.

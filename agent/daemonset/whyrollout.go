@@ -33,24 +33,24 @@ func (b whyBuilder) describeRollout() WhyRollout {
 	why, command := b.describeBlocker(wave)
 	switch reason := reasonOf(s, ConditionProgressing); {
 	case reason == reasons.RolloutComplete && r.Desired == 0:
-		r.State = RolloutNoHosts // noHosts has the message
+		r.State = reasons.NoHosts // noHosts has the message
 	case reason == reasons.RolloutComplete:
-		r.State, r.Message = RolloutComplete, fmt.Sprintf("complete: %s to revision %d and available", counted, r.Revision)
+		r.State, r.Message = reasons.Complete, fmt.Sprintf("complete: %s to revision %d and available", counted, r.Revision)
 	case reason == reasons.RolloutPaused:
-		r.State, r.Message, r.Command = RolloutPaused, "paused: "+counted, rolloutCommand(b.ds, "resume")
-	case why != "" && reasonOf(s, ConditionBlocked) == BlockedByWave:
-		r.State, r.Message, r.Command = RolloutHeld, "held: "+counted+"; "+why, command
+		r.State, r.Message, r.Command = reasons.Paused, "paused: "+counted, rolloutCommand(b.ds, "resume")
+	case why != "" && reasonOf(s, ConditionBlocked) == reasons.WaveHeld:
+		r.State, r.Message, r.Command = reasons.Held, "held: "+counted+"; "+why, command
 	case reasonOf(s, ConditionBlocked) == reasons.WindowClosed && b.course.Window.Closed:
-		r.State, r.Message = RolloutWindow, "waiting: "+counted+"; "+b.course.Window.Message
+		r.State, r.Message = reasons.WaitingForWindow, "waiting: "+counted+"; "+b.course.Window.Message
 		r.Command = rolloutCommand(b.ds, "resume") + " --ignore-window  # only if the update cannot wait"
 	case why != "":
-		r.State, r.Message, r.Command = RolloutBlocked, "blocked: "+counted+"; "+why+withPrefix("; the change came from ", r.Files), command
+		r.State, r.Message, r.Command = reasons.Blocked, "blocked: "+counted+"; "+why+withPrefix("; the change came from ", r.Files), command
 	case b.waitsOnlyForReboots():
-		r.State, r.Message = RolloutRebooting, fmt.Sprintf("%d of %d pods are available%s", r.Available, r.Desired, b.describeReboots())
+		r.State, r.Message = reasons.WaitingForReboot, fmt.Sprintf("%d of %d pods are available%s", r.Available, r.Desired, b.describeReboots())
 	case reason == reasons.WaitingForDelete:
-		r.State, r.Message, r.Command = RolloutOnDelete, counted+"; the other pods are replaced when you delete them (OnDelete)", b.deleteOldPod()
+		r.State, r.Message, r.Command = reasons.WaitingForDelete, counted+"; the other pods are replaced when you delete them (OnDelete)", b.deleteOldPod()
 	default:
-		r.State, r.Message = RolloutProgressing, counted+withPrefix("; ", wave)
+		r.State, r.Message = reasons.Progressing, counted+withPrefix("; ", wave)
 		if wave == "" {
 			r.Message += b.describeProgress()
 		}
@@ -77,7 +77,7 @@ func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
 	if number > 0 {
 		failed = fmt.Sprintf("revision %d", number)
 	}
-	if r.State == RolloutComplete && len(b.history) > 0 {
+	if r.State == reasons.Complete && len(b.history) > 0 {
 		r.Message = fmt.Sprintf("%d of %d pods run %s", r.Updated, r.Desired, revisionmeta.DescribeRestored(b.history[len(b.history)-1]))
 	}
 	r.State, r.Message = reasons.RolledBack, failed+" failed and was rolled back"+withPrefix("; ", r.Message)
@@ -152,7 +152,7 @@ func reasonOf(s appsv1.DaemonSetStatus, condition appsv1.DaemonSetConditionType)
 func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	stuck := func(w *Status) bool { return isStuck(b.ds, w) }
 	switch reason := reasonOf(b.ds.Status, ConditionBlocked); {
-	case reason == BlockedByStuckHost && anyStatus(b.statuses, stuck): // the condition may be a moment older than the statuses
+	case reason == reasons.HostStuck && anyStatus(b.statuses, stuck): // the condition may be a moment older than the statuses
 		hint, command := b.undoAdvice(stuck)
 		hosts := Named(b.matchingHosts(stuck))
 		crash := describeCrash(b.ds, b.statuses)
@@ -176,36 +176,36 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 		return b.describeAnomalyHold()
 	case len(b.updatingHosts()) > 0:
 		// The update still makes progress, so the remaining reasons do not block it yet.
-	case reason == reasons.CheckNotPassed, reason == BlockedByWave && b.course.isCheckInDoubt():
+	case reason == reasons.CheckNotPassed, reason == reasons.WaveHeld && b.course.isCheckInDoubt():
 		_, undo := b.undoAdvice(b.changedHosts())
 		if undo != "" {
 			return wave, undo + "  # if the new pod is the cause; to end the wave without its check, run: " + promoteCommand(b.ds)
 		}
 		return wave, promoteCommand(b.ds) + "  # ends the wave without its check"
-	case reason == BlockedByLostHost:
+	case reason == reasons.HostLost:
 		lost := b.matchingHosts(lostHosts(b.ds, b.statuses))
 		if len(lost) > 0 { // otherwise the hosts' statuses are newer than the DaemonSet's
 			return b.describeLostHosts(lost)
 		}
-	case reason == BlockedByFailingHost:
+	case reason == reasons.HostUnavailable:
 		return "waiting for hosts whose pod is not available: " + Named(b.matchingHosts(failingHosts(b.ds, b.statuses, b.course.Stage))), ""
-	case reason == BlockedByLateHost:
+	case reason == reasons.HostBehind:
 		late := b.matchingHosts(isLate)
 		if len(late) > 0 {
 			return b.describeLateHosts(late)
 		}
-	case reason == BlockedByAsideHosts:
+	case reason == reasons.CannotMakePod:
 		isAside := (*Status).cannotUpdate
 		hint := ""
 		if b.ds.Status.UpdatedNumberScheduled == 0 { // otherwise the cause is the host, not the revision
 			hint, command = b.undoAdvice(isAside)
 		}
 		return Named(b.matchingHosts(isAside)) + " cannot create the new pod" + hint, command
-	case reason == BlockedByWave:
+	case reason == reasons.WaveHeld:
 		return wave, promoteCommand(b.ds)
-	case reason == BlockedByStuckWave && wave != "":
+	case reason == reasons.WaveStuck && wave != "":
 		return b.describeStuckWave(wave)
-	case reason == BlockedByStuckWave:
+	case reason == reasons.WaveStuck:
 		return wave, ""
 	}
 	return "", ""

@@ -10,6 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
@@ -26,7 +28,7 @@ type WhyWave struct {
 	Hosts     int32 `json:"hosts"`
 	Updated   int32 `json:"updated"`
 	Available int32 `json:"available"`
-	// Until is the earliest end of a wave that is WaveSoaking.
+	// Until is the earliest end of a wave that is soaking.
 	Until *metav1.Time `json:"until,omitempty"`
 }
 
@@ -56,7 +58,7 @@ func (b whyBuilder) addWaves(why *Why) {
 			w := &waves[h.Wave-1]
 			w.Hosts++
 			w.Updated += oneIf(h.Current)
-			w.Available += oneIf(h.Current && h.State == HostAvailable)
+			w.Available += oneIf(h.Current && h.State == reasons.Available)
 		}
 	}
 	at := b.wavePosition()
@@ -66,7 +68,7 @@ func (b whyBuilder) addWaves(why *Why) {
 		switch {
 		case number == at.Wave:
 			w.State = at.State
-			if at.State == WaveSoaking {
+			if at.State == reasons.Soaking {
 				w.Until = &metav1.Time{Time: at.Until}
 			}
 		case number < at.Wave, at.Wave == 0 && w.Available == w.Hosts:
@@ -95,13 +97,13 @@ func (b whyBuilder) describeStuckWave(position string) (why, command string) {
 		return position, promoteCommand(b.ds) + "  # the other hosts then get the revision untested"
 	}
 	return b.course.waveTitle(wave) + " matches no host that runs this DaemonSet",
-		"picket get nodes --show-labels  # then correct the labels or the annotation " + AnnotationWaves + "; to skip the wave, run: " + promoteCommand(b.ds)
+		"picket get nodes --show-labels  # then correct the labels or the annotation " + protect.Waves + "; to skip the wave, run: " + promoteCommand(b.ds)
 }
 
 // waveOf returns the wave in which a host has its turn. A host that missed its own wave has its turn in the last wave.
 func (b whyBuilder) waveOf(h *WhyHost, node *corev1.Node) uint {
 	wave := WaveOf(b.course.Waves, labels.Set(node.Labels))
-	missedWave := b.course.Stage.HasEnded(wave) && !h.Current && h.State != HostUpdating
+	missedWave := b.course.Stage.HasEnded(wave) && !h.Current && h.State != reasons.Updating
 	losesPod := h.Reason == CodeRemoval.String()
 	if missedWave || losesPod {
 		return uint(len(b.course.Waves))
@@ -123,9 +125,9 @@ func (w *Why) PromotionWarning() string {
 		switch {
 		case h.Wave == 0 || h.Wave > wave || isNext:
 			// The host is not placed, or its wave has not begun.
-		case h.State == HostSilent, h.State == HostRebooting:
+		case h.State == reasons.Silent, h.State == reasons.Rebooting:
 			unreachable = append(unreachable, h.Host)
-		case h.State != HostAvailable:
+		case h.State != reasons.Available:
 			failing = append(failing, h.Host)
 		case h.Reason == CodeAside.String():
 			unable = append(unable, h.Host)

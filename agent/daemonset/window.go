@@ -5,6 +5,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -84,7 +85,7 @@ func (c WaveProgress) addWindow(statuses []Status) {
 
 // awaitsWindow reports whether nothing happens in the update until the window opens. state is that of the current wave.
 func (c WaveProgress) awaitsWindow(statuses []Status, state string) bool {
-	if !c.Window.Closed || state == WaveSoaking {
+	if !c.Window.Closed || state == reasons.Soaking {
 		return false
 	}
 	proceeds := func(s *Status) bool {

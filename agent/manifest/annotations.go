@@ -47,23 +47,23 @@ var templateAnnotations = []string{overrides.Annotation, overrides.AnnotationFro
 
 // rolloutAnnotations maps the annotations that control rollouts to their allowed values; nil means a number of seconds.
 var rolloutAnnotations = map[string][]string{
-	daemonset.AnnotationPaused:          {"true", "false"},
-	protect.Annotation:                  {"true", "false"},
-	daemonset.AnnotationOnFailure:       {"Halt", "Rollback"},
-	daemonset.AnnotationDeadline:        nil,
-	daemonset.AnnotationUnreachable:     {"Exclude", "Count"},
-	daemonset.AnnotationRestartOnConfig: {"true", "false"},
-	protect.OnAnomaly:                   protect.AnomalyPolicies,
+	daemonset.AnnotationPaused:      {"true", "false"},
+	protect.Annotation:              {"true", "false"},
+	protect.OnFailure:               {"Halt", "Rollback"},
+	protect.Deadline:                nil,
+	daemonset.AnnotationUnreachable: {"Exclude", "Count"},
+	protect.RestartOnConfig:         {"true", "false"},
+	protect.OnAnomaly:               protect.AnomalyPolicies,
 }
 
 // waveAnnotations maps the annotations with their own syntax to their validators.
 var waveAnnotations = map[string]func(string) error{
-	daemonset.AnnotationMaxRestarts: validateMaxRestarts,
-	daemonset.AnnotationWaves:       validateWaves,
-	daemonset.AnnotationWaveSoak:    func(text string) error { _, err := daemonset.ParseWaveSoak(text); return err },
-	wavecheck.Annotation:            wavecheck.Validate,
-	window.Annotation:               func(text string) error { _, err := window.Parse(text); return err },
-	window.AnnotationIgnore:         func(string) error { return nil },
+	protect.MaxRestarts:     validateMaxRestarts,
+	protect.Waves:           validateWaves,
+	protect.WaveSoak:        func(text string) error { _, err := daemonset.ParseWaveSoak(text); return err },
+	wavecheck.Annotation:    wavecheck.Validate,
+	window.Annotation:       func(text string) error { _, err := window.Parse(text); return err },
+	window.AnnotationIgnore: func(string) error { return nil },
 }
 
 // maxMaxRestarts keeps the limit below the largest count that hosts report.
@@ -150,25 +150,25 @@ func validateWaveAnnotations(annotations map[string]string, path *field.Path) (e
 
 // checkWaves adds warnings about waves and gates that have no effect.
 func (d *linter) checkWaves(ds *appsv1.DaemonSet, path *field.Path) {
-	_, waves := ds.Annotations[daemonset.AnnotationWaves]
+	_, waves := ds.Annotations[protect.Waves]
 	isProtected, orProtection := protect.IsOn(ds.Annotations), ""
 	if d.ref.Kind != KindJob {
 		orProtection = ", unless the DaemonSet is protected"
 	}
-	_, soak := ds.Annotations[daemonset.AnnotationWaveSoak]
+	_, soak := ds.Annotations[protect.WaveSoak]
 	switch {
 	case soak && !waves && !isProtected:
-		d.warn(path.Key(daemonset.AnnotationWaveSoak), "has no effect without %s%s", daemonset.AnnotationWaves, orProtection)
+		d.warn(path.Key(protect.WaveSoak), "has no effect without %s%s", protect.Waves, orProtection)
 	case waves && ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType:
-		d.warn(path.Key(daemonset.AnnotationWaves), "has no effect with the update strategy OnDelete")
+		d.warn(path.Key(protect.Waves), "has no effect with the update strategy OnDelete")
 	}
 	timed := daemonset.WavesOf(ds)
 	if isProtected && !waves { // a door adds the default waves
-		timed, _ = daemonset.ParseWaveSoak(ds.Annotations[daemonset.AnnotationWaveSoak]) // validation reports an error
+		timed, _ = daemonset.ParseWaveSoak(ds.Annotations[protect.WaveSoak]) // validation reports an error
 	}
 	soaks := slices.ContainsFunc(timed, func(w daemonset.Wave) bool { return w.Hold || w.Soak > 0 })
 	if _, check := ds.Annotations[wavecheck.Annotation]; check && !soaks && (soak || !isProtected) {
-		d.warn(path.Key(wavecheck.Annotation), "has no effect without %s and a soak time in %s%s", daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak,
+		d.warn(path.Key(wavecheck.Annotation), "has no effect without %s and a soak time in %s%s", protect.Waves, protect.WaveSoak,
 			orProtection)
 	}
 	if _, given := ds.Annotations[window.Annotation]; given && ds.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType {

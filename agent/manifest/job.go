@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/poddefaults"
 )
 
@@ -96,7 +97,7 @@ func templateOfJob(j *batchv1.Job) *appsv1.DaemonSet {
 // IsJobFinished reports whether a Job has the condition Complete or Failed.
 func IsJobFinished(j *batchv1.Job) bool {
 	state, _ := job.StateOf(j)
-	return state == job.JobComplete || state == job.JobFailed
+	return state == reasons.Complete || state == reasons.Failed
 }
 
 // isForeignJob reports whether a document is a Job that was written for Kubernetes, such as the hook of a chart. Decode skips it.

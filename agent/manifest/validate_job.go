@@ -24,23 +24,23 @@ import (
 
 // jobAnnotations maps the annotations that control Jobs to their allowed values, like rolloutAnnotations.
 var jobAnnotations = map[string][]string{
-	job.AnnotationRunOn:           {job.RunOnEveryHost},
-	job.AnnotationReboot:          {job.RebootAlways, job.RebootIfRequired},
-	daemonset.AnnotationOnFailure: {job.OnFailureHalt, job.OnFailureContinue},
-	daemonset.AnnotationDeadline:  nil,
+	job.AnnotationRunOn:  {job.RunOnEveryHost},
+	job.AnnotationReboot: {job.RebootAlways, job.RebootIfRequired},
+	protect.OnFailure:    {job.OnFailureHalt, job.OnFailureContinue},
+	protect.Deadline:     nil,
 }
 
 // daemonSetOnlyAnnotations explains why these annotations are refused on a Job.
 var daemonSetOnlyAnnotations = map[string]string{
-	daemonset.AnnotationPaused:          "to pause a Job, set spec.suspend",
-	daemonset.AnnotationMaxRestarts:     "to limit the attempts of a Job, set spec.backoffLimit",
-	daemonset.AnnotationUnreachable:     "a Job skips only the hosts that are unreachable when it is created",
-	daemonset.AnnotationRestartOnConfig: "a Job never runs again when a ConfigMap or Secret changes",
-	protect.Annotation:                  "set " + daemonset.AnnotationWaves + " on the Job",
-	protect.OnAnomaly:                   "a Job has no old pod to compare with",
-	wavecheck.Annotation:                "a Job is judged by its exit codes, and a reboot by " + job.AnnotationAfter,
-	window.AnnotationIgnore:             "to run a Job now, remove " + window.Annotation,
-	AnnotationImageSource:               "set it in spec.template.metadata.annotations",
+	daemonset.AnnotationPaused:      "to pause a Job, set spec.suspend",
+	protect.MaxRestarts:             "to limit the attempts of a Job, set spec.backoffLimit",
+	daemonset.AnnotationUnreachable: "a Job skips only the hosts that are unreachable when it is created",
+	protect.RestartOnConfig:         "a Job never runs again when a ConfigMap or Secret changes",
+	protect.Annotation:              "set " + protect.Waves + " on the Job",
+	protect.OnAnomaly:               "a Job has no old pod to compare with",
+	wavecheck.Annotation:            "a Job is judged by its exit codes, and a reboot by " + job.AnnotationAfter,
+	window.AnnotationIgnore:         "to run a Job now, remove " + window.Annotation,
+	AnnotationImageSource:           "set it in spec.template.metadata.annotations",
 }
 
 var (
@@ -85,7 +85,7 @@ func validateJobAnnotations(j *batchv1.Job) field.ErrorList {
 	errs = append(errs, validateWaveAnnotations(j.Annotations, annotationsPath)...)
 	errs = append(errs, validateRebootChecks(j)...)
 	if protect.CanaryCount(job.AsDaemonSet(j).Annotations) > 0 {
-		errs = append(errs, field.Invalid(annotationsPath.Key(daemonset.AnnotationWaves), j.Annotations[daemonset.AnnotationWaves],
+		errs = append(errs, field.Invalid(annotationsPath.Key(protect.Waves), j.Annotations[protect.Waves],
 			`a number of hosts applies only to DaemonSets: use a label selector, or a percentage such as "10%"`))
 	}
 	for _, key := range sortedKeys(daemonSetOnlyAnnotations) {
@@ -215,7 +215,7 @@ func validateJobUpdate(j, old *batchv1.Job) (errs field.ErrorList) {
 	keep(specPath.Child("template"), j.Spec.Template, old.Spec.Template, apivalidation.FieldImmutableErrorMsg)
 	keep(specPath.Child("selector"), j.Spec.Selector, old.Spec.Selector, apivalidation.FieldImmutableErrorMsg)
 	keep(specPath.Child("backoffLimit"), j.Spec.BackoffLimit, old.Spec.BackoffLimit, apivalidation.FieldImmutableErrorMsg)
-	for _, key := range append([]string{job.AnnotationRunOn, job.AnnotationReboot, daemonset.AnnotationWaves}, job.RebootChecks...) {
+	for _, key := range append([]string{job.AnnotationRunOn, job.AnnotationReboot, protect.Waves}, job.RebootChecks...) {
 		keep(annotationsPath.Key(key), j.Annotations[key], old.Annotations[key], apivalidation.FieldImmutableErrorMsg)
 	}
 	if !IsJobFinished(old) {
@@ -225,7 +225,7 @@ func validateJobUpdate(j, old *batchv1.Job) (errs field.ErrorList) {
 	keep(specPath.Child("parallelism"), j.Spec.Parallelism, old.Spec.Parallelism, finished)
 	keep(specPath.Child("suspend"), j.Spec.Suspend, old.Spec.Suspend, finished)
 	keep(specPath.Child("activeDeadlineSeconds"), j.Spec.ActiveDeadlineSeconds, old.Spec.ActiveDeadlineSeconds, finished)
-	for _, key := range []string{daemonset.AnnotationOnFailure, daemonset.AnnotationDeadline} {
+	for _, key := range []string{protect.OnFailure, protect.Deadline} {
 		keep(annotationsPath.Key(key), j.Annotations[key], old.Annotations[key], finished)
 	}
 	return errs

@@ -22,15 +22,10 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
-// Labels on every container, by which a restarted agent finds and adopts it. Package runtime derives the io.kubernetes labels from them.
+// These labels and those of package wellknown are on every container. A restarted agent finds and adopts the container by them.
 const (
-	LabelPodUID       = wellknown.LabelPodUID
-	LabelPodName      = wellknown.LabelPodName
-	LabelPodNamespace = wellknown.LabelPodNamespace
-	LabelContainer    = wellknown.LabelContainer
-	LabelAttempt      = wellknown.LabelAttempt
-	LabelDaemonSet    = "picket.io/daemonset"
-	LabelRevision     = "picket.io/revision"
+	LabelDaemonSet = "picket.io/daemonset"
+	LabelRevision  = "picket.io/revision"
 )
 
 // createContainer creates the files and directories that a container needs on the host, then the container.
@@ -167,8 +162,8 @@ func expandAll(list []string, env *environment) []string {
 
 func (r resolver) containerLabels(a action) map[string]string {
 	l := map[string]string{
-		LabelPodUID: string(r.pod.UID), LabelPodName: r.pod.Name, LabelPodNamespace: r.pod.Namespace,
-		LabelContainer: a.name, LabelAttempt: strconv.Itoa(a.attempt),
+		wellknown.LabelPodUID: string(r.pod.UID), wellknown.LabelPodName: r.pod.Name, wellknown.LabelPodNamespace: r.pod.Namespace,
+		wellknown.LabelContainer: a.name, wellknown.LabelAttempt: strconv.Itoa(a.attempt),
 	}
 	for _, owner := range r.pod.OwnerReferences {
 		if owner.Kind == "DaemonSet" {

@@ -16,6 +16,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -51,7 +52,7 @@ func TestContainerAsTheRuntimeGetsIt(t *testing.T) {
 		expect(t, "env", strings.Join(got.Env, "|"), "NAME=n")
 		expect(t, "revision label", got.Labels[LabelRevision], "6f7d")
 		expect(t, "daemonset label", got.Labels[LabelDaemonSet], "web")
-		expect(t, "attempt label", got.Labels[LabelAttempt], "0")
+		expect(t, "attempt label", got.Labels[wellknown.LabelAttempt], "0")
 		dir := filepath.Join(b.cfg.Dir, testUID)
 		want := []runtime.Mount{
 			{Source: host, Destination: "/data/deep", Propagation: "rshared", ReadOnly: true},

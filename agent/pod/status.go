@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -22,14 +21,6 @@ func statusID(id string) string { return podspec.ContainerIDScheme + id }
 // ContainerID returns the runtime's id of a container from the containerID in a pod's status.
 func ContainerID(inStatus string) string {
 	return strings.TrimPrefix(inStatus, podspec.ContainerIDScheme)
-}
-
-// AttemptOf returns the attempt's number from the containerID in a pod's status. ok is false if it has none.
-//
-// Deprecated: ids of 64 digits do not contain the number. Use Attempt.
-func AttemptOf(inStatus string) (attempt int, ok bool) {
-	attempt, err := strconv.Atoi(inStatus[strings.LastIndexByte(inStatus, '-')+1:])
-	return attempt, err == nil
 }
 
 // statusBuilder derives a pod's status from its machine, in one call of machine.status.

@@ -89,7 +89,7 @@ func TestRolesAtTheAPI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	serving, err := pki.NewServing(dir, time.Now, func(err error) { t.Errorf("a report: %v", err) })
+	serving, err := pki.NewServing(dir, "", time.Now, func(err error) { t.Errorf("a report: %v", err) })
 	if err != nil {
 		t.Fatal(err)
 	}

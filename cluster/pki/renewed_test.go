@@ -258,7 +258,7 @@ func TestUsersSeeTheGivenCertificate(t *testing.T) {
 	a, r, dir := renewing(t, made)
 	now := made.AddDate(0, 9, 0)
 	renewed := filepath.Join(t.TempDir(), "renewed.crt")
-	s, err := NewRenewedServing(dir, renewed, func() time.Time { return now }, nil)
+	s, err := NewServing(dir, renewed, func() time.Time { return now }, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -40,15 +40,11 @@ type Serving struct {
 	ahead                           bool // the certificate in use was not valid yet at the last check
 }
 
-// NewServing reads the identity in dir. An identity that is not valid now is reported and served anyway: clients refuse it, but the host's
-// unix socket and its pods do not depend on it. If the files later become unusable or belong to another host, the current identity stays in
-// use. report is called once per change, from any goroutine, with the error or with nil after a successful reload.
-func NewServing(dir string, now func() time.Time, report func(error)) (*Serving, error) {
-	return NewRenewedServing(dir, "", now, report)
-}
-
-// NewRenewedServing is NewServing for a host whose certificate the fleet renews, see ReadRenewedIdentity.
-func NewRenewedServing(dir, renewed string, now func() time.Time, report func(error)) (*Serving, error) {
+// NewServing reads the identity in dir; renewed is for ReadRenewedIdentity, and may be empty. An identity that is not valid now is reported
+// and served anyway: clients refuse it, but the host's unix socket and its pods do not depend on it. If the files later become unusable or
+// belong to another host, the current identity stays in use. report is called once per change, from any goroutine, with the error or with
+// nil after a successful reload.
+func NewServing(dir, renewed string, now func() time.Time, report func(error)) (*Serving, error) {
 	if report == nil {
 		report = func(error) {}
 	}

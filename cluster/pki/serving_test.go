@@ -71,7 +71,7 @@ func serve(t *testing.T) served {
 	s := served{dir: t.TempDir(), authority: newAuthority(t), clock: &clock{now: epoch}, reports: &reports{}}
 	writeHost(t, s.dir, s.authority, issueHost(t, s.authority, host, epoch))
 	var err error
-	if s.Serving, err = NewServing(s.dir, s.clock.Now, s.reports.add); err != nil {
+	if s.Serving, err = NewServing(s.dir, "", s.clock.Now, s.reports.add); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -298,7 +298,7 @@ func TestServingOutlivesItsCertificate(t *testing.T) {
 		t.Errorf("reports %v", got)
 	}
 	// So does an agent that starts with it, but it says so.
-	again, err := NewServing(s.dir, s.clock.Now, s.reports.add)
+	again, err := NewServing(s.dir, "", s.clock.Now, s.reports.add)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -319,7 +319,7 @@ func TestServingWaitsForTheClock(t *testing.T) {
 		writeHost(t, s.dir, s.authority, issueHost(t, s.authority, host, today))
 		if day == 2 { // the first is copied while the host runs, the second before it starts
 			var err error
-			if s.Serving, err = NewServing(s.dir, s.clock.Now, s.reports.add); err != nil {
+			if s.Serving, err = NewServing(s.dir, "", s.clock.Now, s.reports.add); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -361,7 +361,7 @@ func TestServingWaitsForARenewedCertificate(t *testing.T) {
 	}{{epoch.AddDate(-1, 0, 0), given.Certificate.Leaf}, {epoch.AddDate(0, 1, 0), given.Certificate.Leaf}, {epoch.AddDate(1, 1, 0), next}}
 	for first := range clocks {
 		c, told := &clock{now: clocks[first].now}, &reports{}
-		s, err := NewRenewedServing(dir, renewed, c.Now, told.add)
+		s, err := NewServing(dir, renewed, c.Now, told.add)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -403,7 +403,7 @@ func TestServingRefusesAnotherHostsCertificate(t *testing.T) {
 
 func TestServingNeedsAnIdentity(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := NewServing(dir, time.Now, nil); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), filepath.Join(dir, FileCA)) {
+	if _, err := NewServing(dir, "", time.Now, nil); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), filepath.Join(dir, FileCA)) {
 		t.Errorf("%v", err)
 	}
 }
@@ -433,7 +433,7 @@ func BenchmarkUnchangedFiles(b *testing.B) {
 	if _, err := FirstStart(dir, "prod", host, epoch); err != nil {
 		b.Fatal(err)
 	}
-	s, err := NewServing(dir, func() time.Time { return epoch }, nil)
+	s, err := NewServing(dir, "", func() time.Time { return epoch }, nil)
 	if err != nil {
 		b.Fatal(err)
 	}

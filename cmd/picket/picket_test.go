@@ -31,6 +31,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 func TestMain(m *testing.M) {
@@ -111,31 +112,31 @@ func why(name types.NamespacedName) (*daemonset.Why, error) {
 	answer := &daemonset.Why{ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name}}
 	switch name.String() {
 	case "shop/done":
-		answer.Rollout = daemonset.WhyRollout{State: daemonset.RolloutComplete, Message: "complete: no host is to run it"}
+		answer.Rollout = daemonset.WhyRollout{State: reasons.Complete, Message: "complete: no host is to run it"}
 		answer.Waves = []daemonset.WhyWave{{Selector: "canary=true", State: daemonset.WaveDone}, {State: daemonset.WaveDone}}
 	case "default/waves":
 		end := metav1.NewTime(time.Date(2026, 12, 21, 12, 13, 5, 0, time.UTC))
 		answer.Rollout = daemonset.WhyRollout{
-			State: daemonset.RolloutHeld, Message: "held: 2 of 9 pods are updated; wave 2 of 3 (zone=a) is updated and awaits promotion", Command: "picket rollout promote ds/waves",
+			State: reasons.Held, Message: "held: 2 of 9 pods are updated; wave 2 of 3 (zone=a) is updated and awaits promotion", Command: "picket rollout promote ds/waves",
 		}
 		answer.Waves = []daemonset.WhyWave{
-			{Selector: "canary=true", State: daemonset.WaveSoaking, SoakSeconds: 600, Hosts: 1, Updated: 1, Available: 1, Until: &end},
-			{Selector: "zone=a", State: daemonset.WaveHeld, Hold: true, Hosts: 1, Updated: 1, Available: 1},
+			{Selector: "canary=true", State: reasons.Soaking, SoakSeconds: 600, Hosts: 1, Updated: 1, Available: 1, Until: &end},
+			{Selector: "zone=a", State: reasons.Held, Hold: true, Hosts: 1, Updated: 1, Available: 1},
 			{State: daemonset.WaveWaiting, Hosts: 7},
 		}
 	case "shop/failing":
-		answer.Rollout = daemonset.WhyRollout{State: daemonset.RolloutProgressing, Revision: 2}
+		answer.Rollout = daemonset.WhyRollout{State: reasons.Progressing, Revision: 2}
 		answer.Waves = []daemonset.WhyWave{{Selector: "canary=true", State: daemonset.WaveOpen, Hosts: 1, Updated: 1}, {State: daemonset.WaveWaiting, Hosts: 2}}
-		answer.Hosts = []daemonset.WhyHost{{Host: "host-01", Placed: true, Wave: 1, Current: true, State: daemonset.HostNotReady, Reason: "CrashLoopBackOff"}}
+		answer.Hosts = []daemonset.WhyHost{{Host: "host-01", Placed: true, Wave: 1, Current: true, State: reasons.NotReady, Reason: "CrashLoopBackOff"}}
 	case "default/web":
 		answer.Rollout = daemonset.WhyRollout{
-			State: daemonset.RolloutBlocked, Message: "blocked: 1 of 3 pods are updated; host-03, lost in the update, may come back", Command: "picket delete node host-03",
+			State: reasons.Blocked, Message: "blocked: 1 of 3 pods are updated; host-03, lost in the update, may come back", Command: "picket delete node host-03",
 		}
 		answer.Hosts = []daemonset.WhyHost{
-			{Host: "host-01", Placed: true, By: "disktype=ssd", Pod: "web-x2z4k", Revision: 3, RevisionHash: "5d4f", Current: true, State: daemonset.HostAvailable},
-			{Host: "host-02", Placed: true, By: "disktype=ssd", Pod: "web-aaaaa", Revision: 2, RevisionHash: "6b8c", State: daemonset.HostAvailable, Message: "waiting for host-03"},
-			{Host: "host-03", Placed: true, Guess: true, Pod: "web-bbbbb", RevisionHash: "7f9c", State: daemonset.HostSilent, Message: "no word from it since noon"},
-			{Host: "host-04", By: "taint dedicated=gpu:NoSchedule is not tolerated", State: daemonset.HostNotPlaced},
+			{Host: "host-01", Placed: true, By: "disktype=ssd", Pod: "web-x2z4k", Revision: 3, RevisionHash: "5d4f", Current: true, State: reasons.Available},
+			{Host: "host-02", Placed: true, By: "disktype=ssd", Pod: "web-aaaaa", Revision: 2, RevisionHash: "6b8c", State: reasons.Available, Message: "waiting for host-03"},
+			{Host: "host-03", Placed: true, Guess: true, Pod: "web-bbbbb", RevisionHash: "7f9c", State: reasons.Silent, Message: "no word from it since noon"},
+			{Host: "host-04", By: "taint dedicated=gpu:NoSchedule is not tolerated", State: reasons.NotPlaced},
 		}
 	default:
 		return nil, apierrors.NewNotFound(apitest.DaemonSets, name.Name)

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
 	"github.com/picketd/picket/cmd/picket/internal/statuscmd"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // applyAndWait runs apply --wait for web, gives web a status, and returns the command's output and exit code.
@@ -48,9 +49,9 @@ func TestCommandsShowWhyAPodCrashes(t *testing.T) {
 		return err
 	}
 	web := clitest.SetOf("default", "web", 1, 1, 0, "ProgressDeadlineExceeded")
-	web.Status.Conditions = append(web.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByStuckHost})
+	web.Status.Conditions = append(web.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: reasons.HostStuck})
 	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-		return clitest.WhyOf(web, daemonset.RolloutBlocked, "", daemonset.WhyHost{Host: "host-01", Placed: true, Pod: pod.Name, State: daemonset.HostFailed, Reason: "CrashLoopBackOff"}), nil
+		return clitest.WhyOf(web, reasons.Blocked, "", daemonset.WhyHost{Host: "host-01", Placed: true, Pod: pod.Name, State: reasons.Failed, Reason: "CrashLoopBackOff"}), nil
 	}
 	const want = `container web exited with code 3. Last log line: "no database\x1b[2J, previous=true"`
 	if out, code := applyAndWait(t, host, web.Status); code != 1 || !strings.Contains(out, want) {
@@ -99,7 +100,7 @@ func TestStatusJudgesDaemonSetsBeyondItsLimit(t *testing.T) {
 		if name.Name == "z" && !explainsAll.Load() {
 			return nil, apierrors.NewNotFound(appsv1.Resource("daemonsets"), name.Name)
 		}
-		return clitest.WhyOf(clitest.SetOf(name.Namespace, name.Name, 2, 1, 2, ""), daemonset.RolloutPaused, ""), nil
+		return clitest.WhyOf(clitest.SetOf(name.Namespace, name.Name, 2, 1, 2, ""), reasons.Paused, ""), nil
 	}
 	for i := range statuscmd.MaxWhyRequests {
 		host.Cache.Set(apitest.DaemonSets, clitest.SetOf("default", fmt.Sprint("paused-", i), 2, 1, 2, "RolloutPaused"))
@@ -110,11 +111,11 @@ func TestStatusJudgesDaemonSetsBeyondItsLimit(t *testing.T) {
 	}{
 		"paused":                 {last(1, 2, "RolloutPaused"), 0},
 		"OnDelete":               {last(1, 2, "WaitingForDelete"), 0},
-		"held":                   {with(last(1, 2, "RolloutInProgress"), daemonset.ConditionBlocked, daemonset.BlockedByWave), 0},
+		"held":                   {with(last(1, 2, "RolloutInProgress"), daemonset.ConditionBlocked, reasons.WaveHeld), 0},
 		"paused and unavailable": {last(1, 1, "RolloutPaused"), 1},
 		"paused and unstable":    {with(last(1, 2, "RolloutPaused"), daemonset.ConditionUnstable, ""), 1},
 		"unstable":               {with(last(2, 2, "RolloutComplete"), daemonset.ConditionUnstable, ""), 1},
-		"blocked":                {with(last(1, 2, "WaitingForDelete"), daemonset.ConditionBlocked, daemonset.BlockedByAsideHosts), 1},
+		"blocked":                {with(last(1, 2, "WaitingForDelete"), daemonset.ConditionBlocked, reasons.CannotMakePod), 1},
 		"in progress":            {last(1, 2, "RolloutInProgress"), 1},
 		"not observed":           {unobserved, 1},
 	} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // apply --wait ends with the rollout, and logs its progress on stderr.
@@ -25,13 +26,13 @@ func TestApplyWaits(t *testing.T) {
 		}},
 		{"2", "daemonset.apps/web configured\n", `error: daemon set "web" exceeded its progress deadline: halted` + "\n", 1, func(s *appsv1.DaemonSetStatus) {
 			s.UpdatedNumberScheduled = 0
-			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByStuckHost, Message: "halted"}}
+			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: reasons.HostStuck, Message: "halted"}}
 		}},
 		{"3", "daemonset.apps/web configured\n", `daemon set "web": 0 of 1 pods are updated; wave 1 is through` + "\n", 0, func(s *appsv1.DaemonSetStatus) {
-			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByWave, Message: "wave 1 is through"}}
+			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: reasons.WaveHeld, Message: "wave 1 is through"}}
 		}},
 		{"4", "daemonset.apps/web configured\n", `error: the rollout of daemon set "web" is blocked: nobody tried it` + "\n", 1, func(s *appsv1.DaemonSetStatus) {
-			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: daemonset.BlockedByStuckWave, Message: "nobody tried it"}}
+			s.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: reasons.WaveStuck, Message: "nobody tried it"}}
 		}},
 	} {
 		cmd := process(t, host, "apply", "--wait", "-f", "-")

@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -42,7 +43,7 @@ func TestCommandsAfterARestoredRevision(t *testing.T) {
 	expect("apply -f -", strings.Replace(webManifest, `VERSION"`, `1", envFrom: [{configMapRef: {name: used}}, {secretRef: {name: used}}]`, 1), 0, "created")
 	expect(wait, object("ConfigMap", "used"), 0, "created") // it restarts no pod
 
-	publish("picket.io/restart-on-config", 1, appsv1.DaemonSetCondition{Type: revisionmeta.ConditionOutdated, Status: corev1.ConditionTrue, Message: "earlier contents"})
+	publish("picket.io/restart-on-config", 1, appsv1.DaemonSetCondition{Type: reasons.ConfigOutdated, Status: corev1.ConditionTrue, Message: "earlier contents"})
 	expect(wait, object("ConfigMap", "used"), 1, "earlier contents\n    picket rollout restart ds/web")
 	expect(wait, object("ConfigMap", "unused"), 0, "created")
 	expect(wait, object("Secret", "used"), 0, `Warning: daemon set "web": earlier contents`)
@@ -54,7 +55,7 @@ func TestCommandsAfterARestoredRevision(t *testing.T) {
 	expect(wait, object("Secret", "used"), 1, "it failed")
 	expect("rollout status ds/web --timeout=1m", "", 1, "it failed")
 	expect("why ds/web", "", 0, "Cause: not stored")
-	publish(revisionmeta.AnnotationFailed, 0, appsv1.DaemonSetCondition{Type: failure.ConditionFailed, Reason: failure.RolledBack, Message: "it crashed"})
+	publish(revisionmeta.AnnotationFailed, 0, appsv1.DaemonSetCondition{Type: failure.ConditionFailed, Reason: reasons.RolledBack, Message: "it crashed"})
 	expect("why ds/web", "", 0, "Cause: it crashed\n")
 	expect("rollout undo ds/web", "", 0, "already rolled back")
 	expect(strings.TrimPrefix(revisionmeta.AcceptCommand(appliedSet(host, "1")), "picket "), "", 0, "web accepted")
@@ -91,10 +92,10 @@ func TestTheCauseOfACrashLoopNamesItsLimit(t *testing.T) {
 		}
 		run("apply -f -")
 		ds := appliedSet(host, "1")
-		ds.Annotations[daemonset.AnnotationMaxRestarts] = "3"
+		ds.Annotations[protect.MaxRestarts] = "3"
 		ds.Status = appsv1.DaemonSetStatus{ObservedGeneration: ds.Generation, DesiredNumberScheduled: 1, Conditions: []appsv1.DaemonSetCondition{
 			{Type: daemonset.ConditionProgressing, Reason: reasons.RolledBack},
-			{Type: failure.ConditionFailed, Reason: failure.RolledBack, Message: "it crashed"},
+			{Type: failure.ConditionFailed, Reason: reasons.RolledBack, Message: "it crashed"},
 		}}
 		host.Cache.Set(apitest.DaemonSets, ds)
 		for _, command := range []string{"why ds/web", "apply --wait --timeout=1m -f -"} {

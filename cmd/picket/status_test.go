@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // What is wrong with a pod is told in full, though its host tells others no more than a word.
@@ -28,8 +29,8 @@ func TestTroubleOfAnotherHostsPodInFull(t *testing.T) {
 	nope := clitest.SetOf("default", "nope", 1, 1, 0, "WaitingForAvailability")
 	host.Cache.Set(apitest.DaemonSets, nope)
 	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-		return clitest.WhyOf(nope, daemonset.RolloutProgressing, "", daemonset.WhyHost{
-			Host: "host-02", Placed: true, Pod: "nope-x", State: daemonset.HostNotReady, Reason: "ErrImagePull", Message: "pod nope-x is pending: ErrImagePull",
+		return clitest.WhyOf(nope, reasons.Progressing, "", daemonset.WhyHost{
+			Host: "host-02", Placed: true, Pod: "nope-x", State: reasons.NotReady, Reason: "ErrImagePull", Message: "pod nope-x is pending: ErrImagePull",
 		}), nil
 	}
 	for _, args := range [][]string{{"status"}, {"why", "nope"}} {
@@ -44,14 +45,14 @@ func TestTroubleOfAnotherHostsPodInFull(t *testing.T) {
 func TestTheCauseStandsAboveAFailedLookup(t *testing.T) {
 	const cause, lookup = "the pod has crashed", "its lookup failed"
 	host := startHost(t)
-	for _, reason := range []string{daemonset.ImagesImported, daemonset.ImagesLocal, daemonset.ImagesUnreachable} {
+	for _, reason := range []string{reasons.ImportedImage, reasons.LocalImages, reasons.RegistryUnreachable} {
 		web := clitest.SetOf("default", "web", 1, 1, 0, "WaitingForAvailability")
 		web.Spec.Template.Spec.Containers = []corev1.Container{{Image: "web:latest", ImagePullPolicy: corev1.PullAlways}}
 		web.Status.Conditions = append(web.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionImages, Reason: reason, Message: lookup})
 		host.Cache.Set(apitest.DaemonSets, web)
 		host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-			answer := clitest.WhyOf(web, daemonset.RolloutProgressing, "",
-				daemonset.WhyHost{Host: "host-01", Placed: true, Pod: "gone", State: daemonset.HostNotReady, Reason: "Error", Message: cause})
+			answer := clitest.WhyOf(web, reasons.Progressing, "",
+				daemonset.WhyHost{Host: "host-01", Placed: true, Pod: "gone", State: reasons.NotReady, Reason: "Error", Message: cause})
 			answer.Images = []daemonset.WhyImage{{Reference: "web:latest", Reason: reason, Message: lookup}}
 			return answer, nil
 		}

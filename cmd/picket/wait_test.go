@@ -99,7 +99,7 @@ func TestPromotionPastACheckNeedsConfirmation(t *testing.T) {
 	})
 	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
 		return &daemonset.Why{
-			Waves: []daemonset.WhyWave{{State: daemonset.WaveHeld, Available: 1}, {State: daemonset.WaveWaiting}},
+			Waves: []daemonset.WhyWave{{State: reasons.Held, Available: 1}, {State: daemonset.WaveWaiting}},
 			Check: &wavecheck.Round{Outcome: wavecheck.Unknown},
 		}, nil
 	}
@@ -118,8 +118,8 @@ func TestPromotionWaitsForTheFirstResult(t *testing.T) {
 	var asked atomic.Bool
 	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
 		why := &daemonset.Why{
-			Waves: []daemonset.WhyWave{{State: daemonset.WaveHeld, Available: 1}, {State: daemonset.WaveWaiting}},
-			Hosts: []daemonset.WhyHost{{Host: "a", Wave: 1, Current: true, State: daemonset.HostAvailable, Disruptions: 2}},
+			Waves: []daemonset.WhyWave{{State: reasons.Held, Available: 1}, {State: daemonset.WaveWaiting}},
+			Hosts: []daemonset.WhyHost{{Host: "a", Wave: 1, Current: true, State: reasons.Available, Disruptions: 2}},
 			Check: &wavecheck.Round{Outcome: wavecheck.Unknown, Early: true},
 		}
 		if asked.Swap(true) {
@@ -137,7 +137,7 @@ func TestPromoteAJob(t *testing.T) {
 	host := startHost(t, func(o *api.Options) {
 		o.JobReport = func(context.Context, types.NamespacedName) (*job.Report, error) {
 			return &job.Report{
-				Waves: []daemonset.WhyWave{{State: daemonset.WaveHeld}, {State: daemonset.WaveWaiting}},
+				Waves: []daemonset.WhyWave{{State: reasons.Held}, {State: daemonset.WaveWaiting}},
 				Hosts: []job.Host{{Node: "host-01", Wave: 1, State: job.Failed}, {Node: "host-02", Wave: 2, Unreachable: true}},
 			}, nil
 		}

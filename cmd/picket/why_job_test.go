@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/statuscmd"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // startHostWithJobs is startHost with the failed Job default/migrate, and the Job ops/kernel, which is rebooting host-02. In ops there are
@@ -56,7 +57,7 @@ func startHostWithJobs(t testing.TB, options ...func(*api.Options)) *apitest.Hos
 		if name.Namespace != "ops" {
 			return why(name)
 		}
-		return clitest.WhyOf(clitest.SetOf("ops", name.Name, 2, 1, 1, ""), daemonset.RolloutRebooting, ""), nil
+		return clitest.WhyOf(clitest.SetOf("ops", name.Name, 2, 1, 1, ""), reasons.WaitingForReboot, ""), nil
 	}
 	return host
 }
@@ -67,7 +68,7 @@ func reportsOfJobs() map[types.NamespacedName]*job.Report {
 	}
 	return map[types.NamespacedName]*job.Report{
 		{Namespace: "default", Name: "migrate"}: {
-			State: job.JobFailed, Reason: job.ReasonBackoffLimitExceeded, Message: "failed on host-01, host-03 (host-01: exit code 3)",
+			State: reasons.Failed, Reason: job.ReasonBackoffLimitExceeded, Message: "failed on host-01, host-03 (host-01: exit code 3)",
 			Counts: job.Counts{Desired: 4, Succeeded: 1, Failed: 2, Missed: 1},
 			Hosts: []job.Host{
 				exited("host-01", job.Failed, 3, "migrate-aaaaa", "exit code 3"), exited("host-02", job.Succeeded, 0, "migrate-bbbbb", ""),

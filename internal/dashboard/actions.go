@@ -18,6 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -128,7 +129,7 @@ func planPromote(ctx context.Context, u user, namespace, name string) (plan, err
 	if err := u.api.get(ctx, route.DaemonSetWhy.Path(namespace, name), nil, why); err != nil {
 		return plan{}, err
 	}
-	begun := []string{daemonset.WaveOpen, daemonset.WaveSoaking, daemonset.WaveHeld, daemonset.WaveStuck}
+	begun := []string{daemonset.WaveOpen, reasons.Soaking, reasons.Held, daemonset.WaveStuck}
 	open := slices.IndexFunc(why.Waves, func(w daemonset.WhyWave) bool { return slices.Contains(begun, w.State) })
 	if open < 0 || open == len(why.Waves)-1 {
 		return plan{}, &Refusal{http.StatusConflict, "cannot promote the rollout: no wave is in progress, or the current wave is the last wave"}

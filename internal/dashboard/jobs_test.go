@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // jobReports returns the reports of a reboot in progress, of a failed Job, and of a complete Job with many hosts.
@@ -34,7 +35,7 @@ func jobReports() map[string]*job.Report {
 			},
 		},
 		"migrate": {
-			State: job.JobFailed, Reason: job.ReasonBackoffLimitExceeded, Message: "failed on host-0002 (exit code 3)", Finished: &now,
+			State: reasons.Failed, Reason: job.ReasonBackoffLimitExceeded, Message: "failed on host-0002 (exit code 3)", Finished: &now,
 			Counts: job.Counts{Desired: 3, Succeeded: 1, Failed: 1, Missed: 1},
 			Hosts: []job.Host{
 				{Node: "host-0001", State: job.Succeeded, ExitCode: new(int32(0)), Attempts: 1, Pod: "migrate-aaaaa", Since: now},
@@ -42,7 +43,7 @@ func jobReports() map[string]*job.Report {
 				{Node: "host-0003", State: job.Missed, Message: "the Job finished before the host's turn"},
 			},
 		},
-		"sweep": {State: job.JobComplete, Message: "succeeded on 50 hosts", Finished: &now, Counts: job.Counts{Desired: 50, Succeeded: 50}},
+		"sweep": {State: reasons.Complete, Message: "succeeded on 50 hosts", Finished: &now, Counts: job.Counts{Desired: 50, Succeeded: 50}},
 	}
 	for i := range 50 {
 		reports["sweep"].Hosts = append(reports["sweep"].Hosts, job.Host{Node: fmt.Sprintf("host-%04d", i+1), State: job.Succeeded})

@@ -21,6 +21,8 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
@@ -84,7 +86,7 @@ func simulate(t testing.TB, hosts, zones int, sets []string, configure ...func(*
 func (s *simulated) tell(name string) {
 	set := s.sets[name]
 	ds := set.object.DeepCopy()
-	ds.Status, _ = daemonset.SumWith(ds, set.told, daemonset.Rest{Course: set.course})
+	ds.Status, _ = daemonset.Sum(ds, set.told, daemonset.Rest{Course: set.course})
 	set.object = ds
 	shown := ds.DeepCopy()
 	if set.failure != nil { // as an agent publishes it
@@ -92,9 +94,9 @@ func (s *simulated) tell(name string) {
 		message := fmt.Sprintf("revision %d failed and was rolled back", set.failure.Revision)
 		shown.Status.Conditions = []appsv1.DaemonSetCondition{
 			statusof.DaemonSet(ds.Status, daemonset.ConditionAvailable),
-			{Type: daemonset.ConditionProgressing, Status: corev1.ConditionFalse, Reason: failure.RolledBack, Message: message},
-			{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: failure.RolledBack, Message: message},
-			{Type: failure.ConditionFailed, Status: corev1.ConditionTrue, Reason: failure.RolledBack, Message: set.failure.String()},
+			{Type: daemonset.ConditionProgressing, Status: corev1.ConditionFalse, Reason: reasons.RolledBack, Message: message},
+			{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: reasons.RolledBack, Message: message},
+			{Type: failure.ConditionFailed, Status: corev1.ConditionTrue, Reason: reasons.RolledBack, Message: set.failure.String()},
 		}
 	}
 	s.Cache.Set(apitest.DaemonSets, shown)
@@ -119,7 +121,7 @@ func (s *simulated) why(name types.NamespacedName) (*daemonset.Why, error) {
 	}
 	ds, told := set.object, append([]daemonset.Status(nil), set.told...)
 	s.mu.Unlock()
-	why := daemonset.NewWhyInWaves(ds, set.history, told, s.nodes, set.course)
+	why := daemonset.NewWhy(ds, set.history, told, s.nodes, set.course)
 	why.Failure = set.failure
 	return why, nil
 }
@@ -133,7 +135,7 @@ func (s *simulated) update(t testing.TB, name, waves string, stage uint) {
 	set := s.sets[name]
 	ds := set.object.DeepCopy()
 	ds.Generation++
-	ds.Annotations = map[string]string{daemonset.AnnotationWaves: waves}
+	ds.Annotations = map[string]string{protect.Waves: waves}
 	ds.Spec.Template.Spec.Containers[0].Image = name + ":2"
 	set.object, set.history = ds, daemonset.NextHistory(set.history, ds, nil)
 	set.course.Waves = daemonset.WavesOf(ds)

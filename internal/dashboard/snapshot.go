@@ -82,7 +82,7 @@ func (r *daemonSetRow) changesSilently() bool {
 	if r == nil {
 		return false
 	}
-	soaks := slices.ContainsFunc(r.Waves, func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveSoaking })
+	soaks := slices.ContainsFunc(r.Waves, func(w daemonset.WhyWave) bool { return w.State == reasons.Soaking })
 	return soaks || r.Anomalies != nil || strings.ContainsRune(r.Cells, cellChanging)
 }
 
@@ -106,18 +106,18 @@ var startingReasons = []string{"", reasons.ContainerCreating, reasons.PodInitial
 
 func cellOf(h daemonset.WhyHost, now time.Time) byte {
 	switch {
-	case h.State == daemonset.HostSilent && (h.Placed || h.Pod != ""):
+	case h.State == reasons.Silent && (h.Placed || h.Pod != ""):
 		return cellSilent
 	case h.Pod == "" && !h.Placed:
 		return cellNone
-	case h.State == daemonset.HostRebooting:
+	case h.State == reasons.Rebooting:
 		return cellRebooting
 	case report.HasProblem(h):
-		if h.State != daemonset.HostFailed && slices.Contains(startingReasons, h.Reason) && (h.Since == nil || now.Sub(h.Since.Time) < settleTime) {
+		if h.State != reasons.Failed && slices.Contains(startingReasons, h.Reason) && (h.Since == nil || now.Sub(h.Since.Time) < settleTime) {
 			return cellChanging
 		}
 		return cellFailing
-	case h.State != daemonset.HostAvailable:
+	case h.State != reasons.Available:
 		return cellChanging
 	case h.Current:
 		return cellAvailable
@@ -143,7 +143,7 @@ func newRow(why *daemonset.Why, index map[string]int, now time.Time) *daemonSetR
 			continue
 		}
 		cells[i] = cellOf(h, now)
-		if cells[i] == cellFailing && h.State == daemonset.HostAvailable && !report.IsPodFailing(h) {
+		if cells[i] == cellFailing && h.State == reasons.Available && !report.IsPodFailing(h) {
 			s.Keeping = append(s.Keeping, i)
 		}
 		if cells[i] == cellOld && h.Wave == open && len(s.Next) < maxNext {

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
@@ -64,7 +65,7 @@ func TestPodThatNeverStartsBecomesAProblem(t *testing.T) {
 		meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
 		w.setChanged(&appsv1.DaemonSet{ObjectMeta: meta}, false)
 		for _, wantOK := range []bool{true, false} {
-			w.applyWhy(w.sets["default/web"], &daemonset.Why{ObjectMeta: meta, Hosts: []daemonset.WhyHost{{Host: "a", Placed: true, State: daemonset.HostNoPod}}})
+			w.applyWhy(w.sets["default/web"], &daemonset.Why{ObjectMeta: meta, Hosts: []daemonset.WhyHost{{Host: "a", Placed: true, State: reasons.NoPod}}})
 			if sum := w.buildSnapshot(t.Context()).Sum; sum.OK != wantOK {
 				t.Errorf("the summary is %+v, want OK %v", sum, wantOK)
 			}
@@ -77,7 +78,7 @@ func TestChangedLabelsAreANote(t *testing.T) {
 	w := watcherOf(ready)
 	meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
 	why := &daemonset.Why{ObjectMeta: meta, Hosts: []daemonset.WhyHost{
-		{Host: "a", Pod: "web-a", Placed: true, Current: true, State: daemonset.HostAvailable, Override: 2, OverrideName: "role=db", LabelsChanged: true},
+		{Host: "a", Pod: "web-a", Placed: true, Current: true, State: reasons.Available, Override: 2, OverrideName: "role=db", LabelsChanged: true},
 	}}
 	w.setChanged(&appsv1.DaemonSet{ObjectMeta: meta}, false)
 	w.applyWhy(w.sets["default/web"], why)

@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
@@ -39,7 +40,7 @@ func timesOfUpdate(why *daemonset.Why) (list times) {
 	for _, h := range why.Hosts {
 		list.addOptional(h.Until)
 		list.addOptional(h.FailsAt)
-		if h.State == daemonset.HostSilent {
+		if h.State == reasons.Silent {
 			list.addOptional(h.Since)
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
@@ -31,17 +30,17 @@ var daemonSetTitles = map[string]string{
 	daemonset.CodeProbe.String():                      "Readiness probe failed",
 	daemonset.CodeAside.String():                      "New pod cannot be created",
 	daemonset.CodeSurgeFails.String():                 "New pod is not ready",
-	daemonset.HostNoPod:                               "Pod is missing",
-	daemonset.ReasonUnstable:                          "Pod is unstable",
-	daemonset.RolloutBlocked:                          "Rollout is blocked",
+	reasons.NoPod:                                     "Pod is missing",
+	reasons.Unstable:                                  "Pod is unstable",
+	reasons.Blocked:                                   "Rollout is blocked",
 	reasons.Delayed:                                   "Rollout is delayed",
 	reasons.RolledBack:                                "Update was rolled back",
 	string(failure.ConditionAtRisk):                   "Update may fail",
-	failure.Retrying:                                  "Failed update is retried",
-	revisionmeta.ConditionOutdated:                    "Configuration is outdated",
-	daemonset.ImagesFallback:                          "Image tag lookup failed",
-	daemonset.ImagesRefused:                           "Image tag lookup failed",
-	daemonset.ImagesUnreachable:                       "Image tag lookup failed",
+	reasons.Retrying:                                  "Failed update is retried",
+	reasons.ConfigOutdated:                            "Configuration is outdated",
+	reasons.FallbackImage:                             "Image tag lookup failed",
+	reasons.RegistryRefused:                           "Image tag lookup failed",
+	reasons.RegistryUnreachable:                       "Image tag lookup failed",
 	reasons.InvalidOverrides:                          "Overrides are invalid",
 	string(condition.PodRequestsRefused.Type):         condition.PodRequestsRefused.Title,
 }

@@ -19,7 +19,7 @@ import (
 
 // isHeldByAnomaly reports whether an anomaly is what blocks the rollout. A single anomaly does not hold a large wave.
 func isHeldByAnomaly(ds *appsv1.DaemonSet, why *daemonset.Why) bool {
-	return why.Rollout.State == daemonset.RolloutBlocked && report.ConditionOf(ds, daemonset.ConditionBlocked).Reason == reasons.AnomalyHeld
+	return why.Rollout.State == reasons.Blocked && report.ConditionOf(ds, daemonset.ConditionBlocked).Reason == reasons.AnomalyHeld
 }
 
 func anomalousHosts(why *daemonset.Why) (names []string) {
@@ -72,16 +72,16 @@ func (f *watchedSet) leadWithCause(p *problem) {
 	switch {
 	case p.Reason == reasons.RolledBack:
 		p.Message, p.Details = failed.Message, slices.Concat(describeRollback(ds, why), p.Details)
-	case p.Reason == daemonset.RolloutBlocked && isHeldByAnomaly(ds, why):
+	case p.Reason == reasons.Blocked && isHeldByAnomaly(ds, why):
 		p.Title, p.Reason = "An anomaly holds the update", reasons.AnomalyHeld
 		if hosts := newHostList(anomalousHosts(why)); hosts != nil {
 			p.Hosts, p.Count = hosts.Names, hosts.Count
 		}
 		state := fmt.Sprintf("%d of %d pods are updated; the update continues by itself if the anomaly ends", rollout.Updated, rollout.Desired)
 		p.Message, p.Details = strings.Join(f.evidence.findings, "; "), slices.Concat([]string{state}, p.Details)
-	case p.Reason == daemonset.RolloutBlocked && failed.Reason == failure.Halted:
+	case p.Reason == reasons.Blocked && failed.Reason == reasons.Halted:
 		p.Message, p.Details = failed.Message, slices.Concat([]string{rollout.Message}, p.Details)
-	case p.Reason == failure.Retrying && !f.evidence.subject.isAnomaly: // its message is the cause
+	case p.Reason == reasons.Retrying && !f.evidence.subject.isAnomaly: // its message is the cause
 	default:
 		return
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/protocol/instant"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/sys/chans"
@@ -304,7 +305,7 @@ func (w *watcher) fillFromCounts(f *watchedSet) bool {
 	f.hosts, f.details, f.firstSeen, f.input = hosts.names, details{}, nil, f.newInput(nil)
 	f.row = &daemonSetRow{
 		Key: f.ds.Namespace + "/" + f.ds.Name, Cells: strings.Repeat(string(cellAvailable), len(hosts.names)),
-		Rollout: daemonset.WhyRollout{State: daemonset.RolloutComplete, Desired: all, Updated: all, Available: all},
+		Rollout: daemonset.WhyRollout{State: reasons.Complete, Desired: all, Updated: all, Available: all},
 	}
 	return true
 }

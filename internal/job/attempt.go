@@ -30,7 +30,7 @@ func (p *planner) createPod() {
 	p.saveCause(causeNone, "")
 
 	message := fmt.Sprintf("attempt %d of %d on this host", r.Attempts, p.BackoffLimit+1)
-	create := daemonset.Action{Kind: daemonset.Create, Revision: p.Revision, Reason: daemonset.ReasonCreate, Message: message}
+	create := daemonset.Action{Kind: daemonset.Create, Revision: p.Revision, Reason: reasons.SuccessfulCreate, Message: message}
 	p.Actions = append(p.Actions, create)
 }
 
@@ -225,6 +225,6 @@ func (p *planner) removePods() {
 
 func (p *planner) deletePod(pod Pod, why string) {
 	message := fmt.Sprintf("deleting pod %s: %s", pod.Name, why)
-	action := daemonset.Action{Kind: daemonset.Delete, UID: pod.UID, Reason: daemonset.ReasonDelete, Message: message}
+	action := daemonset.Action{Kind: daemonset.Delete, UID: pod.UID, Reason: reasons.SuccessfulDelete, Message: message}
 	p.Actions = append(p.Actions, action)
 }

@@ -34,12 +34,11 @@ type Host struct {
 
 // These are some of the values of Host.Reason.
 const (
-	HostUnreachable  = "Unreachable"
-	HostRemoved      = "Removed"
-	HostNoStatus     = "NoStatus"
-	HostJobFinished  = "JobFinished"
-	HostNotReturned  = "NotReturned" // from its reboot
-	HostAwaitingTurn = reasons.AwaitingTurn
+	HostUnreachable = "Unreachable"
+	HostRemoved     = "Removed"
+	HostNoStatus    = "NoStatus"
+	HostJobFinished = "JobFinished"
+	HostNotReturned = "NotReturned" // from its reboot
 
 	HostRebootNotRequired = "RebootNotRequired"
 	// HostBusy and HostCheckingBefore are why a host in its turn does not reboot yet.
@@ -83,7 +82,7 @@ func (f *fleet) describe(h *host) Host {
 	case s.Code != daemonset.CodeNone:
 		return d.because(s.Code.String(), s.Explain(f.Job.Name))
 	case h.state == Waiting:
-		return d.because(HostAwaitingTurn, "waiting for its turn")
+		return d.because(reasons.AwaitingTurn, "waiting for its turn")
 	}
 	return d
 }

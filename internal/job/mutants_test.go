@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // A mutant is the planner without one clause of docs/design/jobs.md, or a part of one. It changes the arguments of Plan, or its result, so
@@ -119,7 +120,7 @@ var mutations = map[mutant]mutation{
 	"noSuspend": before(func(p *simPlan) { p.Job.Spec.Suspend = nil }),
 	"noHalt": before(func(p *simPlan) {
 		if !p.host.door {
-			p.Job.Annotations[daemonset.AnnotationOnFailure] = OnFailureContinue
+			p.Job.Annotations[protect.OnFailure] = OnFailureContinue
 		}
 	}),
 	"noClock": before(func(p *simPlan) {

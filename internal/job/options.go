@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -97,7 +98,7 @@ type Options struct {
 func OptionsOf(j *batchv1.Job) Options {
 	o := Options{
 		Parallelism: 1, Deadline: DefaultDeadline, HasPod: len(j.Spec.Template.Spec.Containers) > 0,
-		Continue: strings.EqualFold(j.Annotations[daemonset.AnnotationOnFailure], OnFailureContinue),
+		Continue: strings.EqualFold(j.Annotations[protect.OnFailure], OnFailureContinue),
 	}
 	if j.Spec.Parallelism != nil {
 		o.Parallelism = int(*j.Spec.Parallelism)
@@ -121,7 +122,7 @@ func OptionsOf(j *batchv1.Job) Options {
 	if err == nil {
 		o.Settle = settle
 	}
-	n, err := strconv.ParseInt(strings.TrimSuffix(j.Annotations[daemonset.AnnotationDeadline], "s"), 10, 64)
+	n, err := strconv.ParseInt(strings.TrimSuffix(j.Annotations[protect.Deadline], "s"), 10, 64)
 	if err == nil && n > 0 {
 		o.Deadline = seconds(n)
 	}
@@ -147,7 +148,7 @@ func AsDaemonSet(j *batchv1.Job) *appsv1.DaemonSet {
 		Namespace: j.Namespace, Name: daemonset.NameForJob(j.Name), UID: j.UID, Generation: j.Generation,
 		CreationTimestamp: j.CreationTimestamp, Annotations: map[string]string{},
 	}}
-	for _, key := range []string{daemonset.AnnotationWaves, daemonset.AnnotationWaveSoak, window.Annotation} {
+	for _, key := range []string{protect.Waves, protect.WaveSoak, window.Annotation} {
 		if value, ok := j.Annotations[key]; ok {
 			ds.Annotations[key] = value
 		}

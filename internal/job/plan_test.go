@@ -15,6 +15,8 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // describeReport returns the state of a Job and of each host, one per line.
@@ -336,7 +338,7 @@ func TestOptionsOf(t *testing.T) {
 	if got := OptionsOf(j); got != (Options{Parallelism: 1, Deadline: DefaultDeadline}) {
 		t.Errorf("the defaults are %+v", got)
 	}
-	j.Annotations, j.Spec.Parallelism = map[string]string{AnnotationReboot: "ifrequired", daemonset.AnnotationOnFailure: "continue"}, new(int32)
+	j.Annotations, j.Spec.Parallelism = map[string]string{AnnotationReboot: "ifrequired", protect.OnFailure: "continue"}, new(int32)
 	if got := OptionsOf(j); got != (Options{Suspended: true, Continue: true, Reboot: RebootIfRequired, Deadline: DefaultRebootDeadline, Settle: DefaultSettle}) {
 		t.Errorf("got %+v", got)
 	}
@@ -389,11 +391,11 @@ func BenchmarkPlan(b *testing.B) {
 
 // Helm 3 reads no conditions: a Job is done when status.succeeded has reached spec.completions.
 func TestOnlyACompleteJobReachesItsCompletions(t *testing.T) {
-	for _, state := range []string{JobRunning, JobSuspended, JobHeld, JobBlocked, JobFailing, JobFailed, JobComplete} {
+	for _, state := range []string{JobRunning, JobSuspended, reasons.Held, reasons.Blocked, JobFailing, reasons.Failed, reasons.Complete} {
 		for _, counts := range []Counts{{}, {Desired: 3, Succeeded: 2, Missed: 1}, {Desired: 3, Succeeded: 3}} {
 			j := &batchv1.Job{}
 			(&Report{State: state, Counts: counts}).ApplyTo(j, time.Time{})
-			if done := j.Spec.Completions == nil || j.Status.Succeeded >= *j.Spec.Completions; done != (state == JobComplete) {
+			if done := j.Spec.Completions == nil || j.Status.Succeeded >= *j.Spec.Completions; done != (state == reasons.Complete) {
 				t.Errorf("%s with %+v is done: %t", state, counts, done)
 			}
 		}

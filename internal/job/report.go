@@ -37,18 +37,14 @@ type Report struct {
 	Hosts []Host              `json:"hosts"` // the hosts of the Job's scope, sorted
 }
 
-// These are the states of a Job.
+// These are the states of a Job, besides Held, Blocked, Complete and Failed of package reasons.
 const (
 	JobRunning   = "Running"
 	JobSuspended = "Suspended"
-	JobHeld      = reasons.Held    // a wave waits for a promotion, or the Job for its maintenance window
-	JobBlocked   = reasons.Blocked // it waits for a host or another Job
-	JobFailing   = "Failing"       // a host has failed, and no door has written the finish yet
-	JobComplete  = reasons.Complete
-	JobFailed    = reasons.Failed
+	JobFailing   = "Failing" // a host has failed, and no door has written the finish yet
 )
 
-// ConditionBlocked is the condition of a Job that is JobHeld or JobBlocked.
+// ConditionBlocked is the condition of a Job that is held or blocked.
 const ConditionBlocked batchv1.JobConditionType = reasons.Blocked
 
 // Counts are the numbers of hosts by state. Desired is the sum of the others; it excludes hosts that no longer fit.
@@ -142,10 +138,10 @@ func (r *Report) set(state, reason, message string) {
 // setState sets the state of the Job as a whole, its explanation, and the command that lets the Job continue.
 func (f *fleet) setState(r *Report) {
 	if f.Finish != nil {
-		r.set(JobFailed, f.Finish.Reason, f.Finish.Message)
+		r.set(reasons.Failed, f.Finish.Reason, f.Finish.Message)
 		r.Finished = f.Finish.Time.DeepCopy()
 		if f.Finish.IsComplete() {
-			r.State = JobComplete
+			r.State = reasons.Complete
 		}
 		return
 	}
@@ -165,7 +161,7 @@ func (f *fleet) setState(r *Report) {
 		r.set(JobSuspended, reasons.JobSuspended, "no host starts, because spec.suspend is true")
 		r.Command = "picket edit " + target
 	case f.awaitsOlderJob():
-		r.set(JobBlocked, reasons.OtherReboot, "waiting for the older Job "+f.Older+", which also reboots hosts")
+		r.set(reasons.Blocked, reasons.OtherReboot, "waiting for the older Job "+f.Older+", which also reboots hosts")
 	case f.isHeld():
 		wave := f.common.Stage.OpenWave()
 		title := fmt.Sprintf("wave %d of %d (%s)", wave, len(f.Waves), f.Waves[wave-1].Selector)
@@ -173,19 +169,19 @@ func (f *fleet) setState(r *Report) {
 			r.Message += fmt.Sprintf("; %s ends at %s", title, f.soakEnd().Format(time.RFC3339))
 			return
 		}
-		r.set(JobHeld, reasons.WaveHeld, title+" is finished and awaits promotion")
+		r.set(reasons.Held, reasons.WaveHeld, title+" is finished and awaits promotion")
 		r.Command = "picket rollout promote " + target
 		if !f.Waves[wave-1].Hold {
 			r.Message = "no host in " + title + " has run the Job"
 		}
 	case f.awaitsWindow():
-		r.set(JobHeld, reasons.WindowClosed, r.Message+"; "+f.Window.Message)
+		r.set(reasons.Held, reasons.WindowClosed, r.Message+"; "+f.Window.Message)
 		r.Command = IgnoreWindowCommand(target)
 		if why.reason != "" {
 			r.Message += "; " + why.message
 		}
 	case why.reason != "":
-		r.set(JobBlocked, why.reason, why.message)
+		r.set(reasons.Blocked, why.reason, why.message)
 		r.Command = f.commandWithout(why, target)
 	}
 }
@@ -209,16 +205,16 @@ func (f *fleet) reportWaves(r *Report) (waves []daemonset.WhyWave) {
 		wave := daemonset.WhyWave{Selector: w.Selector, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold, State: daemonset.WaveOpen}
 		n := uint(i + 1)
 		switch {
-		case stage.HasEnded(n), r.State == JobComplete:
+		case stage.HasEnded(n), r.State == reasons.Complete:
 			wave.State = daemonset.WaveDone
 		case stage.OpenWave() != n, r.Reason == reasons.WindowClosed:
 			wave.State = daemonset.WaveWaiting
-		case r.State == JobHeld && w.Hold:
-			wave.State = daemonset.WaveHeld
-		case r.State == JobHeld, r.State == JobFailed:
+		case r.State == reasons.Held && w.Hold:
+			wave.State = reasons.Held
+		case r.State == reasons.Held, r.State == reasons.Failed:
 			wave.State = daemonset.WaveStuck
 		case f.isHeld() && !f.soakEnd().IsZero():
-			wave.State = daemonset.WaveSoaking
+			wave.State = reasons.Soaking
 			wave.Until = &metav1.Time{Time: f.soakEnd()}
 		}
 		waves = append(waves, wave)
@@ -255,7 +251,7 @@ func (r *Report) ApplyTo(j *batchv1.Job, now time.Time) {
 	s.StartTime = r.Started.DeepCopy()
 	// Helm 3 ignores conditions: it considers a Job complete as soon as status.succeeded reaches spec.completions.
 	completions := max(r.Counts.Desired, s.Succeeded+1)
-	if r.State == JobComplete {
+	if r.State == reasons.Complete {
 		s.CompletionTime = r.Finished.DeepCopy()
 		completions = s.Succeeded
 	}
@@ -279,12 +275,12 @@ func (r *Report) ApplyTo(j *batchv1.Job, now time.Time) {
 }
 
 var conditionsByState = map[string][]batchv1.JobConditionType{
-	JobSuspended: {batchv1.JobSuspended},
-	JobHeld:      {ConditionBlocked},
-	JobBlocked:   {ConditionBlocked},
-	JobFailing:   {batchv1.JobFailureTarget},
-	JobFailed:    {batchv1.JobFailureTarget, batchv1.JobFailed},
-	JobComplete:  {batchv1.JobSuccessCriteriaMet, batchv1.JobComplete},
+	JobSuspended:     {batchv1.JobSuspended},
+	reasons.Held:     {ConditionBlocked},
+	reasons.Blocked:  {ConditionBlocked},
+	JobFailing:       {batchv1.JobFailureTarget},
+	reasons.Failed:   {batchv1.JobFailureTarget, batchv1.JobFailed},
+	reasons.Complete: {batchv1.JobSuccessCriteriaMet, batchv1.JobComplete},
 }
 
 // StateOf returns the Job constant for the state of a Job that the API has served, and the condition that explains it.
@@ -292,18 +288,18 @@ func StateOf(j *batchv1.Job) (string, batchv1.JobCondition) {
 	for _, c := range slices.Backward(j.Status.Conditions) { // see conditionsByState
 		switch c.Type {
 		case batchv1.JobComplete:
-			return JobComplete, c
+			return reasons.Complete, c
 		case batchv1.JobFailed:
-			return JobFailed, c
+			return reasons.Failed, c
 		case batchv1.JobFailureTarget:
 			return JobFailing, c
 		case batchv1.JobSuspended:
 			return JobSuspended, c
 		case ConditionBlocked:
 			if c.Reason == reasons.WaveHeld || c.Reason == reasons.WindowClosed {
-				return JobHeld, c
+				return reasons.Held, c
 			}
-			return JobBlocked, c
+			return reasons.Blocked, c
 		}
 	}
 	return JobRunning, batchv1.JobCondition{}

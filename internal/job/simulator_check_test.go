@@ -324,7 +324,7 @@ func (s *simulation) end(door *simHost) {
 			case r.State == JobSuspended:
 				s.edit(door, j, func(spec *simSpec) { spec.suspend = false })
 				asked = true
-			case r.State == JobHeld:
+			case r.State == reasons.Held:
 				s.promote(door, j)
 				asked = true
 			case r.Finished == nil:

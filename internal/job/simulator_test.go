@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -50,7 +51,7 @@ func (spec simSpec) object(uid types.UID, created time.Time) *batchv1.Job {
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "default", Name: "job" + strconv.Itoa(spec.name), UID: uid, Generation: 1, CreationTimestamp: metav1.NewTime(created),
 			Annotations: map[string]string{
-				AnnotationReboot: spec.reboot, AnnotationSettle: "0s", daemonset.AnnotationDeadline: strconv.Itoa(int(simDeadline.Seconds())),
+				AnnotationReboot: spec.reboot, AnnotationSettle: "0s", protect.Deadline: strconv.Itoa(int(simDeadline.Seconds())),
 			},
 		},
 		Spec: batchv1.JobSpec{Parallelism: &spec.parallelism, BackoffLimit: &spec.backoffLimit, Suspend: &spec.suspend},
@@ -60,10 +61,10 @@ func (spec simSpec) object(uid types.UID, created time.Time) *batchv1.Job {
 		j.Spec.Template.Spec.Containers = []corev1.Container{{Name: "main"}}
 	}
 	if spec.continues {
-		j.Annotations[daemonset.AnnotationOnFailure] = OnFailureContinue
+		j.Annotations[protect.OnFailure] = OnFailureContinue
 	}
 	if spec.soak != "" {
-		j.Annotations[daemonset.AnnotationWaves], j.Annotations[daemonset.AnnotationWaveSoak] = "wave=1; wave=2", spec.soak
+		j.Annotations[protect.Waves], j.Annotations[protect.WaveSoak] = "wave=1; wave=2", spec.soak
 	}
 	if spec.activeDeadline > 0 {
 		j.Spec.ActiveDeadlineSeconds = &spec.activeDeadline

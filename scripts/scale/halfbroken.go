@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/scripts/lab"
 )
@@ -47,7 +48,7 @@ func (a *agents) measureHalfBroken(ctx context.Context, l *lab.Lab) error {
 			return err.Error()
 		}
 		for _, h := range why.Hosts {
-			if h.Host != dead.Name && h.Host != readOnly.Name && (!h.Current || h.State != daemonset.HostAvailable) {
+			if h.Host != dead.Name && h.Host != readOnly.Name && (!h.Current || h.State != reasons.Available) {
 				return fmt.Sprintf("%s; %s: %s", why.Rollout.Message, h.Host, h.Message)
 			}
 		}

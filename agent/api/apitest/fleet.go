@@ -63,7 +63,7 @@ func StartFleet(t testing.TB, hosts []pki.Host, configure ...func(*api.Options))
 
 func (f *Fleet) startHost(t testing.TB, host pki.Host, ca *Authority, dir string, prefix uint16, configure []func(*api.Options)) {
 	t.Helper()
-	serving, err := pki.NewServing(dir, time.Now, func(err error) { t.Errorf("the certificates of %s: %v", host.Node, err) })
+	serving, err := pki.NewServing(dir, "", time.Now, func(err error) { t.Errorf("the certificates of %s: %v", host.Node, err) })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 )
 
 const (
@@ -31,7 +31,7 @@ func WithPlainHosts(t *testing.T, f func(t *testing.T, f *Fleet)) {
 	WithFleet(t, 2, func(t *testing.T, fleet *Fleet) {
 		fleet.Add("host-03", false)
 		four := fleet.Prepare("host-04", false)
-		four.Config.Node.Labels[nodes.RestrictedPrefix+"zone"] = "inner"
+		four.Config.Node.Labels[hostlabels.RestrictedPrefix+"zone"] = "inner"
 		fleet.Hosts = append(fleet.Hosts, four)
 		four.Boot()
 		fleet.Within(time.Minute, "all are ready", fleet.AllReady)

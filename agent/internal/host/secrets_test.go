@@ -11,10 +11,10 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -77,12 +77,12 @@ func TestRestrictedLabelsComeFromTheAPI(t *testing.T) {
 	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, labeled, configured := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		door.Apply(agenttest.LoginOf)
-		door.Apply(agenttest.WebWithLogin("busybox", nodes.RestrictedPrefix+"zone: inner"))
+		door.Apply(agenttest.WebWithLogin("busybox", hostlabels.RestrictedPrefix+"zone: inner"))
 		if door.After(time.Minute); len(configured.Running()) != 0 || configured.HasSecret("login") {
 			t.Error("a label in its own configuration has brought a host the DaemonSet and its Secret")
 		}
 
-		f.Must(door.ChangeNodeOf("host-03", func(n *corev1.Node) { n.Labels[nodes.RestrictedPrefix+"zone"] = "inner" }))
+		f.Must(door.ChangeNodeOf("host-03", func(n *corev1.Node) { n.Labels[hostlabels.RestrictedPrefix+"zone"] = "inner" }))
 		f.Within(time.Minute, "a label from the API does", func() bool { return len(labeled.Running()) == 1 && labeled.HasSecret("login") })
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -422,7 +423,7 @@ func TestFallbackStaysUntilTheNextRevisionArrives(t *testing.T) {
 		revision, second := h.Own().Revision, registry.Move(agenttest.Latest, "2")
 		registry.SetAway(false)
 		completes(f, 6*time.Minute, second)
-		if c := tags.ImagesOfRevision(h.Loop.Tags.Digests.Get(agenttest.Web), revision).Condition(); c.Reason != daemonset.ImagesFallback {
+		if c := tags.ImagesOfRevision(h.Loop.Tags.Digests.Get(agenttest.Web), revision).Condition(); c.Reason != reasons.FallbackImage {
 			t.Errorf("the replaced revision shows %+v", c)
 		}
 	})

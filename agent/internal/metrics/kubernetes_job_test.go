@@ -15,9 +15,9 @@ import (
 func testJobs() (jobs []*batchv1.Job) {
 	start, end := metav1.Unix(1000, 0), metav1.Unix(2000, 0)
 	for _, r := range []job.Report{
-		{State: job.JobComplete, Reason: reasons.HostsMissed, Finished: &end, Counts: job.Counts{Desired: 3, Succeeded: 2, Missed: 1}},
-		{State: job.JobFailed, Reason: job.ReasonBackoffLimitExceeded, Finished: &end, Counts: job.Counts{Desired: 3, Succeeded: 1, Failed: 2}},
-		{State: job.JobBlocked, Reason: reasons.HostUnreachable, Counts: job.Counts{Desired: 3, Running: 1}},
+		{State: reasons.Complete, Reason: reasons.HostsMissed, Finished: &end, Counts: job.Counts{Desired: 3, Succeeded: 2, Missed: 1}},
+		{State: reasons.Failed, Reason: job.ReasonBackoffLimitExceeded, Finished: &end, Counts: job.Counts{Desired: 3, Succeeded: 1, Failed: 2}},
+		{State: reasons.Blocked, Reason: reasons.HostUnreachable, Counts: job.Counts{Desired: 3, Running: 1}},
 	} {
 		j := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: r.State, CreationTimestamp: start}}
 		r.Started = start

@@ -223,7 +223,7 @@ var blockedFamily = family[*appsv1.DaemonSet]{
 	[]string{"namespace", "daemonset", "reason"},
 	func(ds *appsv1.DaemonSet, put func(float64, ...string)) {
 		possible := daemonset.BlockedReasons[:]
-		if protect.Get(ds.Annotations, daemonset.AnnotationWaves) != "" {
+		if protect.Get(ds.Annotations, protect.Waves) != "" {
 			possible = slices.Concat(possible, daemonset.WaveReasons[:])
 		}
 		if protect.IsOn(ds.Annotations) {
@@ -238,7 +238,7 @@ var blockedFamily = family[*appsv1.DaemonSet]{
 		if ds.Annotations[window.Annotation] != "" {
 			possible = slices.Concat(possible, []string{reasons.WindowClosed})
 		}
-		if strings.EqualFold(protect.Get(ds.Annotations, daemonset.AnnotationOnFailure), "Rollback") || revisionmeta.HasFailed(ds) {
+		if strings.EqualFold(protect.Get(ds.Annotations, protect.OnFailure), "Rollback") || revisionmeta.HasFailed(ds) {
 			put(boolValue(revisionmeta.HasFailed(ds)), ds.Namespace, ds.Name, reasons.RolledBack)
 		}
 		for _, reason := range possible {

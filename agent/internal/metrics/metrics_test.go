@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -60,7 +61,7 @@ func newTestHost() testHost {
 		},
 	}
 	wave := Wave{Namespace: "default", DaemonSet: "web", Position: daemonset.Position{
-		Wave: 2, State: daemonset.WaveSoaking, Until: time.Unix(1700000600, 0), WaitsFor: []string{"a", "b", "c", "d", "e", "f"},
+		Wave: 2, State: reasons.Soaking, Until: time.Unix(1700000600, 0), WaitsFor: []string{"a", "b", "c", "d", "e", "f"},
 	}}
 	h := testHost{DaemonSets: []*appsv1.DaemonSet{ds}, Waves: []Wave{wave}, Node: testNode(), Snapshot: Snapshot{
 		Pods: []*corev1.Pod{pod}, ContainerdUp: true, Images: 2, ImageBytes: 4096,

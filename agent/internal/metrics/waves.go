@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
@@ -25,7 +26,7 @@ type Wave struct {
 // maxAwaitedHosts limits the series of picket_rollout_wave_waits_for for each DaemonSet.
 const maxAwaitedHosts = 5
 
-var waveStates = [...]string{daemonset.WaveWaiting, daemonset.WaveOpen, daemonset.WaveSoaking, daemonset.WaveHeld, daemonset.WaveStuck}
+var waveStates = [...]string{daemonset.WaveWaiting, daemonset.WaveOpen, reasons.Soaking, reasons.Held, daemonset.WaveStuck}
 
 var waveFamilies = []family[Wave]{
 	{
@@ -46,7 +47,7 @@ var waveFamilies = []family[Wave]{
 	{
 		"picket_rollout_wave_end_timestamp_seconds", "Earliest Unix time at which a wave in the state Soaking ends." + fleetWide, prometheus.GaugeValue, daemonSetLabels,
 		func(w Wave, put func(float64, ...string)) {
-			if w.State == daemonset.WaveSoaking {
+			if w.State == reasons.Soaking {
 				put(float64(w.Until.Unix()), w.Namespace, w.DaemonSet)
 			}
 		},

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/history"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/runtime"
 )
@@ -42,7 +43,7 @@ func TestOutputOfAProbeStaysOnItsHostUntilTheDeletion(t *testing.T) {
 			return 1, err
 		})
 		f.Door.Apply(agenttest.LateWeb("busybox:2", "1", agenttest.LateRollback+agenttest.LateSoak))
-		got := f.ExpectFailure(failure.RolledBack, "on host-02: the pod was not ready: readiness probe failed: container web")
+		got := f.ExpectFailure(reasons.RolledBack, "on host-02: the pod was not ready: readiness probe failed: container web")
 		f.Completes("busybox:1")
 
 		path := route.FailureLog.Path(got.Host, "default", "web", fmt.Sprint(got.Revision))

@@ -10,11 +10,11 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -92,7 +92,7 @@ func TestInitialLevel(t *testing.T) {
 
 func TestIgnoredRestrictedLabelIsReported(t *testing.T) {
 	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
-		const label = nodes.RestrictedPrefix + "zone"
+		const label = hostlabels.RestrictedPrefix + "zone"
 		door := f.Add("host-01", true)
 		door.Apply(agenttest.LoginOf)
 		plain := f.Prepare("host-02", false)

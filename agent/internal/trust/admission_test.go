@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -127,7 +128,7 @@ func TestATokenGivesNoTakenName(t *testing.T) {
 			t.Error("the certificate of the lost host is still accepted")
 		}
 
-		f.Must(f.Hosts[0].ChangeNodeOf("plain", func(n *corev1.Node) { n.Labels[nodes.RestrictedPrefix+"db"] = "true" }))
+		f.Must(f.Hosts[0].ChangeNodeOf("plain", func(n *corev1.Node) { n.Labels[hostlabels.RestrictedPrefix+"db"] = "true" }))
 		plain.Kill()
 		time.Sleep(2 * time.Minute)
 		refuses(f, reinstall, "plain", join.ReasonNameTaken, "its Node has labels")

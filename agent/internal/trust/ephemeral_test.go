@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -45,11 +46,11 @@ func TestEphemeralHostLeavesAtShutdown(t *testing.T) {
 		expectFleetOf(f, 3, time.Minute)
 		door.Label("spot-1", "zone", "a")
 		for _, h := range f.Hosts {
-			if h.Loop.NodeObject("spot-1").Labels[nodes.LabelEphemeral] != "true" || h.Loop.NodeObject("host-01").Labels[nodes.LabelEphemeral] != "" {
+			if h.Loop.NodeObject("spot-1").Labels[hostlabels.Ephemeral] != "true" || h.Loop.NodeObject("host-01").Labels[hostlabels.Ephemeral] != "" {
 				t.Errorf("%s does not label exactly the ephemeral host", h.Config.Node.Name)
 			}
 		}
-		if err := door.ChangeNodeOf("host-02", func(n *corev1.Node) { n.Labels[nodes.LabelEphemeral] = "true" }); err == nil {
+		if err := door.ChangeNodeOf("host-02", func(n *corev1.Node) { n.Labels[hostlabels.Ephemeral] = "true" }); err == nil {
 			t.Error("a user labelled a permanent host as ephemeral")
 		}
 
@@ -272,7 +273,7 @@ func TestRenewedEphemeralHostIsNotForgotten(t *testing.T) {
 		f.SkipTime(time.Until(first.NotAfter.Add(2 * agenttest.OneDay)))
 		time.Sleep(2 * time.Minute)
 		expectFleetOf(f, 2, time.Minute)
-		if labels := door.Loop.NodeObject("spot-1").Labels; labels[nodes.LabelEphemeral] != "true" || labels["disktype"] != "ssd" {
+		if labels := door.Loop.NodeObject("spot-1").Labels; labels[hostlabels.Ephemeral] != "true" || labels["disktype"] != "ssd" {
 			t.Errorf("its labels are %v", labels)
 		}
 	})

@@ -238,7 +238,7 @@ func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*daemonse
 		delete(d.Object.Annotations, daemonset.AnnotationRolledBack)
 	}
 	course.Failure = d.Failure()
-	why := daemonset.NewWhyInWaves(d.Object, d.Revisions, statuses, hosts, course)
+	why := daemonset.NewWhy(d.Object, d.Revisions, statuses, hosts, course)
 	why.Generation = d.ShownGeneration
 	tags.ImagesOfRevision(b.Loop.Tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why, statuses)
 	return why, nil

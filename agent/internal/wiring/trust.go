@@ -93,14 +93,14 @@ func NewTrust(cfg Config, log *slog.Logger) (*Trust, error) {
 // that boots in the middle of a renewal must still run its pods.
 func (t *Trust) loadCertificates(dir string, report func(error)) error {
 	var err error
-	t.serving, err = pki.NewRenewedServing(dir, t.cfg.data().RenewedCert(), t.Now, report)
+	t.serving, err = pki.NewServing(dir, t.cfg.data().RenewedCert(), t.Now, report)
 	if err == nil {
 		err = t.cfg.checkIdentity(t.serving.Identity())
 	}
 	if err == nil {
 		return nil
 	}
-	last, lost := pki.NewRenewedServing(t.cfg.data().lastPKI(), t.cfg.data().RenewedCert(), t.Now, report)
+	last, lost := pki.NewServing(t.cfg.data().lastPKI(), t.cfg.data().RenewedCert(), t.Now, report)
 	if lost != nil || t.cfg.checkIdentity(last.Identity()) != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ func undoWeb(h *agenttest.Host) {
 }
 
 func outdatedConfig(h *agenttest.Host) appsv1.DaemonSetCondition {
-	return report.ConditionOf(h.DaemonSet("web"), revisionmeta.ConditionOutdated)
+	return report.ConditionOf(h.DaemonSet("web"), reasons.ConfigOutdated)
 }
 
 // snapshots counts the host's snapshots, and those whose content it has.

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/window"
@@ -35,7 +36,7 @@ func TestCauseOutlastsTheRollback(t *testing.T) {
 		f.Reboot(f.Canary)
 		joined := f.Add("host-04", true)
 		f.Within(time.Minute, "a new door runs the restored revision", func() bool { return joined.Runs("busybox:1") })
-		got := f.ExpectFailure(failure.RolledBack, "revision 2 failed on host-02: container web exited with code 139 (signal 11)")
+		got := f.ExpectFailure(reasons.RolledBack, "revision 2 failed on host-02: container web exited with code 139 (signal 11)")
 
 		path := route.FailureLog.Path(got.Host, "default", "web", strconv.FormatInt(got.Revision, 10))
 		log, err := f.Client(f.Door, pki.Viewer).RESTClient().Get().AbsPath(path).DoRaw(t.Context())
@@ -72,21 +73,21 @@ func TestCausesOfFailures(t *testing.T) {
 					h.Fake.SetFail("image busybox:2", errors.New("no such tag\nin the registry"))
 				}
 			},
-			failure.RolledBack, "no such tag in the registry",
+			reasons.RolledBack, "no such tag in the registry",
 		},
 		"missing ConfigMap": {
 			agenttest.LateRollback, "envFrom: [{configMapRef: {name: absent}}], ", func(*agenttest.LateFleet) {},
-			failure.RolledBack, `CreateContainerConfigError: configmap "absent" not found`,
+			reasons.RolledBack, `CreateContainerConfigError: configmap "absent" not found`,
 		},
 		"readiness": {
 			agenttest.LateHalt + agenttest.LateSoak, "", func(f *agenttest.LateFleet) { f.Canary.ProbesExitWith(1) },
-			failure.Halted, "on host-02: the pod was not ready: readiness probe failed: container web",
+			reasons.Halted, "on host-02: the pod was not ready: readiness probe failed: container web",
 		},
 		"eviction": {
 			agenttest.LateRollback + agenttest.LateSoak, "resources: {limits: {ephemeral-storage: 1Mi}}, ", func(f *agenttest.LateFleet) {
 				f.Canary.Fake.SetOnStart(func(c runtime.ContainerConfig) { go f.Canary.Fake.SetLayer(c.ID, 2<<20) })
 			},
-			failure.RolledBack, "on host-02: the pod was evicted: Pod ephemeral local storage usage exceeds",
+			reasons.RolledBack, "on host-02: the pod was evicted: Pod ephemeral local storage usage exceeds",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -115,7 +116,7 @@ func TestCauseWithoutAnAnswerFromTheHost(t *testing.T) {
 		f.Completes("busybox:1")
 		f.Door.Apply(agenttest.LateWeb("busybox:2", "1", agenttest.LateRollback+agenttest.LateSoak))
 		f.CrashCanary(78, f.Wants("busybox:1"))
-		f.ExpectFailure(failure.RolledBack, "revision 2 failed on host-02: a container exited with code 78")
+		f.ExpectFailure(reasons.RolledBack, "revision 2 failed on host-02: a container exited with code 78")
 	})
 }
 
@@ -124,7 +125,7 @@ func TestCauseOfAFailedCheck(t *testing.T) {
 	withChecks(t, func(_ *testing.T, f *checkedFleet) {
 		f.report("0", "1")
 		f.update("busybox:2", "2m", rollsBack)
-		f.ExpectFailure(failure.RolledBack, "revision 2 failed its check: the query returned 0 on host-03")
+		f.ExpectFailure(reasons.RolledBack, "revision 2 failed its check: the query returned 0 on host-03")
 	})
 }
 
@@ -139,7 +140,7 @@ func TestRetryDoesNotHideTheFailure(t *testing.T) {
 		time.Sleep(time.Until(opens.Add(4 * time.Minute)))
 
 		ci.clientSide(bad)
-		f.ExpectFailure(failure.Retrying, "revision 2 failed on host-02: container web exited with code 78")
+		f.ExpectFailure(reasons.Retrying, "revision 2 failed on host-02: container web exited with code 78")
 		time.Sleep(10 * time.Second)
 		for _, h := range f.Hosts {
 			if err := report.RolloutError(h.DaemonSet("web")); err == nil || !strings.Contains(err.Error(), "code 78") || h.FleetStatus().OK {

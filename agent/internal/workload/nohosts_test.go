@@ -6,9 +6,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 func TestWhyExplainsADaemonSetWithoutHosts(t *testing.T) {
@@ -21,7 +21,7 @@ func TestWhyExplainsADaemonSetWithoutHosts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if r := why.Rollout; r.State != daemonset.RolloutNoHosts || r.Message != message || r.Command != command {
+			if r := why.Rollout; r.State != reasons.NoHosts || r.Message != message || r.Command != command {
 				t.Errorf("got %+v\nwant %q and %q", r, message, command)
 			}
 		}
@@ -33,7 +33,7 @@ func TestWhyExplainsADaemonSetWithoutHosts(t *testing.T) {
 		}
 		one.Apply(agenttest.WebOf("busybox", "nodeSelector: {gpu: a}"))
 		expect("this DaemonSet matches no host: node selector gpu=a does not match (host-01, host-02)", "picket get nodes --show-labels")
-		if s := one.PodReport(); !s.OK || s.DaemonSets[0].Rollout != daemonset.RolloutNoHosts || s.DaemonSets[0].Command == "" {
+		if s := one.PodReport(); !s.OK || s.DaemonSets[0].Rollout != reasons.NoHosts || s.DaemonSets[0].Command == "" {
 			t.Errorf("the status is %+v", s)
 		}
 

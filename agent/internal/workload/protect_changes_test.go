@@ -20,7 +20,7 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -264,7 +264,7 @@ func TestTheSignalThatEndsABlackHoleIsNotTheCause(t *testing.T) {
 			f.door.After(time.Minute)
 			got := f.door.Why().Failure
 			e, err := canary.Loop.Rollout.Evidence(t.Context(), agenttest.Web, got.Revision)
-			if got.Reason != failure.CutOff || got.Pod == "" || err != nil || e.Log != "adds routes\n" {
+			if got.Reason != reasons.CutOff || got.Pod == "" || err != nil || e.Log != "adds routes\n" {
 				t.Errorf("slow removal %t: the failure is %q of pod %q, with the log %q, %v", slowRemoval, got, got.Pod, e.Log, err)
 			}
 		})

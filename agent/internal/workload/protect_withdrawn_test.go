@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/history"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
@@ -101,7 +102,7 @@ func TestAnUndoAcrossARotationSkipsTheWaves(t *testing.T) {
 				if n := f.countHostsWith("2"); n != len(f.selected) {
 					f.T.Errorf("%d hosts have the new password", n)
 				}
-				if problem := report.ConditionOf(f.door.DaemonSet("web"), revisionmeta.ConditionOutdated).Message; problem != "" {
+				if problem := report.ConditionOf(f.door.DaemonSet("web"), reasons.ConfigOutdated).Message; problem != "" {
 					f.T.Errorf("the user has replaced the Secret, but reads: %s", problem)
 				}
 				f.expectRestoredInHistory()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -99,7 +100,7 @@ func TestJoinDuringAPauseOrHold(t *testing.T) {
 		if n := join("late-2"); n >= 0.5 { // only the canary
 			t.Errorf("during a hold, a join makes each host publish %.1f statuses", n)
 		}
-		if why := f.Hosts[1].Why(); why.Rollout.State != daemonset.RolloutHeld {
+		if why := f.Hosts[1].Why(); why.Rollout.State != reasons.Held {
 			t.Errorf("the rollout is not held: %+v", why.Rollout)
 		}
 		if err := f.Hosts[0].ChangeNodeOf("late-2", func(n *corev1.Node) { n.Labels["tenth"] = "0" }); err != nil {

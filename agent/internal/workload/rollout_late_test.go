@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -82,7 +82,7 @@ func TestLateFailureHaltsWithoutFlapping(t *testing.T) {
 				return f.IsStuck() && !f.Canary.Own().Available && !f.Door.Runs("busybox:2") && !other.Runs("busybox:2")
 			})
 		}
-		blockedBy(f.Fleet, f.Door, daemonset.BlockedByStuckHost)
+		blockedBy(f.Fleet, f.Door, reasons.HostStuck)
 		if len(f.Canary.EventsOf("FailedAfterUpdate")) == 0 || len(f.Canary.EventsOf("ProgressDeadlineExceeded")) > 0 {
 			t.Error("the events do not report a late failure")
 		}
@@ -140,7 +140,7 @@ func TestLateFailureOfOldPodsTooOnlyHalts(t *testing.T) {
 
 func promoteOnDoor(f *agenttest.LateFleet) {
 	f.T.Helper()
-	blockedBy(f.Fleet, f.Door, daemonset.BlockedByWave)
+	blockedBy(f.Fleet, f.Door, reasons.WaveHeld)
 	if _, err := f.Door.Promote(false); err != nil {
 		f.T.Fatal(err)
 	}
@@ -211,7 +211,7 @@ func TestLateFailureAfterRaisingTheLevelDuringAHold(t *testing.T) {
 	agenttest.WithFleet(t, 1, func(t *testing.T, fleet *agenttest.Fleet) {
 		f := agenttest.NewLateFleet(fleet)
 		f.Door.Apply(agenttest.LateWeb("busybox:2", "1", agenttest.LateRollback+agenttest.LateHold))
-		blockedBy(f.Fleet, f.Door, daemonset.BlockedByWave)
+		blockedBy(f.Fleet, f.Door, reasons.WaveHeld)
 		during(f, 30*time.Second, "the hold", f.Wants("busybox:2"))
 		before := map[*agenttest.FleetHost]string{}
 		for _, h := range f.Hosts {

@@ -20,10 +20,10 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/fleet"
-	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
@@ -224,7 +224,7 @@ func awaitWeb(f *agenttest.Fleet, what string, also func() bool) {
 func TestSecretOfAnOverride(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
-		const role = nodes.RestrictedPrefix + "role"
+		const role = hostlabels.RestrictedPrefix + "role"
 		door, gpu, db := f.Hosts[0], f.Hosts[2], f.Hosts[3]
 		labelHost(f, "host-03", "gpu", "true")
 		labelHost(f, "host-04", role, "db")

@@ -10,7 +10,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -205,7 +204,7 @@ func TestFailedCheckHalts(t *testing.T) {
 	longtest.SkipIfShort(t)
 	withChecks(t, func(t *testing.T, f *checkedFleet) {
 		f.update("busybox:2", "Hold", "")
-		f.expectStay(time.Minute, daemonset.BlockedByWave, "the check passes on host-03")
+		f.expectStay(time.Minute, reasons.WaveHeld, "the check passes on host-03")
 		f.report("0", "1")
 		f.expectStay(6*time.Minute, reasons.CheckFailed, "has failed its check")
 

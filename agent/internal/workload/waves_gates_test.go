@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -57,7 +58,7 @@ func blockedBy(f *agenttest.Fleet, h *agenttest.FleetHost, reason string) {
 func promoteToEnd(f *agenttest.Fleet, image string) {
 	f.T.Helper()
 	for _, h := range f.Up() {
-		blockedBy(f, h, daemonset.BlockedByWave)
+		blockedBy(f, h, reasons.WaveHeld)
 	}
 	if _, err := f.Hosts[1].Promote(false); err != nil {
 		f.T.Fatal(err)
@@ -73,7 +74,7 @@ func TestHoldSurvivesAnIsolatedCanary(t *testing.T) {
 				updateCanary(f, canaryFirst("busybox:2", "Hold", ""), "busybox:2")
 				f.Isolate("host-01")
 				onlyOn(f, cut, "busybox:2", "host-01")
-				blockedBy(f, f.Hosts[0], daemonset.BlockedByWave)
+				blockedBy(f, f.Hosts[0], reasons.WaveHeld)
 				f.Net.Heal()
 				onlyOn(f, time.Minute, "busybox:2", "host-01")
 				promoteToEnd(f, "busybox:2")
@@ -135,7 +136,7 @@ func TestAnUnreachableWaveIsNotSkipped(t *testing.T) {
 					t.Fatal(err)
 				}
 				onlyOn(f, time.Minute, "busybox:2", "host-01")
-				blockedBy(f, f.Hosts[2], daemonset.BlockedByStuckWave)
+				blockedBy(f, f.Hosts[2], reasons.WaveStuck)
 				f.Net.Heal()
 				if strings.HasSuffix(soak, "Hold") {
 					onlyOn(f, time.Minute, "busybox:2", "host-01", "host-02")
@@ -263,7 +264,7 @@ func TestARecreatedPodDoesNotStandInForTheCanary(t *testing.T) {
 		f.Hosts[0].Apply(agenttest.WebWithSettings("busybox:1", waves))
 		time.Sleep(5 * time.Second)
 		f.Hosts[0].Apply(agenttest.Settings("2"))
-		blockedBy(f, f.Hosts[0], daemonset.BlockedByStuckWave)
+		blockedBy(f, f.Hosts[0], reasons.WaveStuck)
 		time.Sleep(5 * time.Second)
 		before, h := f.Hosts[2].OwnPod().UID, f.Hosts[1]
 		if err := h.Delete(pods.Resource, "default", h.OwnPod().Name); err != nil {
@@ -273,6 +274,6 @@ func TestARecreatedPodDoesNotStandInForTheCanary(t *testing.T) {
 		if !h.Runs("busybox:1") || f.Hosts[2].OwnPod().UID != before {
 			t.Fatalf("the update went on: %s", h.Own().Reason)
 		}
-		blockedBy(f, f.Hosts[0], daemonset.BlockedByStuckWave)
+		blockedBy(f, f.Hosts[0], reasons.WaveStuck)
 	})
 }

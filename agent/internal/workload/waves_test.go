@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -72,7 +73,7 @@ func TestWavesSoakAndHold(t *testing.T) {
 		}
 		for _, h := range f.Hosts {
 			waves := h.Loop.Progress.WavePositions.List()
-			if len(waves) != 1 || waves[0].Wave != 1 || waves[0].State != daemonset.WaveSoaking || time.Until(waves[0].Until) > time.Minute {
+			if len(waves) != 1 || waves[0].Wave != 1 || waves[0].State != reasons.Soaking || time.Until(waves[0].Until) > time.Minute {
 				t.Errorf("%s has metrics of %+v", h.Loop.Node.Name, waves)
 			}
 		}

@@ -8,9 +8,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Any host answers for all.
@@ -39,9 +39,9 @@ func TestFleetWhy(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := []struct{ host, by, state, message string }{
-			{"host-01", "taint broken:NoExecute is not tolerated", daemonset.HostNotPlaced, ""},
-			{"host-02", "disktype=ssd", daemonset.HostAvailable, ""},
-			{"host-03", "disktype=ssd", daemonset.HostSilent, "unreachable since"},
+			{"host-01", "taint broken:NoExecute is not tolerated", reasons.NotPlaced, ""},
+			{"host-02", "disktype=ssd", reasons.Available, ""},
+			{"host-03", "disktype=ssd", reasons.Silent, "unreachable since"},
 		}
 		if len(why.Hosts) != len(want) {
 			t.Fatalf("%d hosts: %+v", len(why.Hosts), why.Hosts)
@@ -86,7 +86,7 @@ func TestWhyOnAHostWithoutContainerd(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if why.Rollout.State != daemonset.RolloutProgressing {
+		if why.Rollout.State != reasons.Progressing {
 			t.Errorf("%+v", why.Rollout)
 		}
 	})

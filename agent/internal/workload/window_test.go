@@ -10,7 +10,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -31,7 +30,7 @@ func awaitWindow(f *agenttest.Fleet) {
 	f.T.Helper()
 	f.Within(time.Minute, "the update waits for its window", func() bool {
 		return f.Everywhere(func(h *agenttest.FleetHost) bool {
-			return h.Why().Rollout.State == daemonset.RolloutWindow && h.FleetStatus().OK
+			return h.Why().Rollout.State == reasons.WaitingForWindow && h.FleetStatus().OK
 		})
 	})
 }

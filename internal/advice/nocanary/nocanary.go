@@ -23,10 +23,10 @@ import (
 // safeguards names the protections of a DaemonSet's updates; "" if it has none.
 func safeguards(ds *appsv1.DaemonSet) string {
 	var names []string
-	if protect.Get(ds.Annotations, daemonset.AnnotationWaves) != "" {
+	if protect.Get(ds.Annotations, protect.Waves) != "" {
 		names = append(names, "the waves")
 	}
-	if strings.EqualFold(protect.Get(ds.Annotations, daemonset.AnnotationOnFailure), "Rollback") {
+	if strings.EqualFold(protect.Get(ds.Annotations, protect.OnFailure), "Rollback") {
 		names = append(names, "the automatic rollback")
 	}
 	return strings.Join(names, " and ")
@@ -45,7 +45,7 @@ func OfConfig(ds *appsv1.DaemonSet, config manifest.Ref, hasType bool) string {
 	fix := "give each content a new name and immutable: true (with Helm, also the annotation helm.sh/resource-policy: keep)"
 	switch restarts := daemonset.RestartsOnConfig(ds); {
 	case config.Kind == manifest.KindConfigMap && !restarts:
-		fix = fmt.Sprintf(`set the annotation %s: "true" on the DaemonSet, or %s`, daemonset.AnnotationRestartOnConfig, fix)
+		fix = fmt.Sprintf(`set the annotation %s: "true" on the DaemonSet, or %s`, protect.RestartOnConfig, fix)
 	case config.Kind == manifest.KindConfigMap, restarts && !isMounted(ds, config):
 		return ""
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/poddefaults"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 var nodes = []*corev1.Node{
@@ -25,7 +26,7 @@ var nodes = []*corev1.Node{
 
 // daemonSet has a canary wave, and an override for each "SELECTOR IMAGE".
 func daemonSet(image, fromNode string, entries ...string) *appsv1.DaemonSet {
-	ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{daemonset.AnnotationWaves: "canary=true"}}}
+	ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{protect.Waves: "canary=true"}}}
 	ds.Spec.Template.Spec.Containers = []corev1.Container{{Name: "web", Image: image}}
 	poddefaults.Set(&ds.Spec.Template.Spec)
 	annotations := map[string]string{}

@@ -45,7 +45,7 @@ func untouchedFirstWave(before, after *appsv1.DaemonSet, placed []*corev1.Node) 
 	}
 	text := fmt.Sprintf("the first wave (%s) does not test this change: none of its pods changes, only those on %s; add one of these hosts to the first wave",
 		waves[0].Selector, daemonset.Named(changed))
-	return []Warning{{field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves).String(), text}}
+	return []Warning{{field.NewPath("metadata", "annotations").Key(protect.Waves).String(), text}}
 }
 
 func ignoresPlacement(ds *appsv1.DaemonSet) bool {

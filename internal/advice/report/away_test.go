@@ -15,13 +15,13 @@ import (
 // A program that waits must see the difference between an update that only a host which is off lacks, and an update in its soak time.
 func TestAnUpdateWhileAHostIsOff(t *testing.T) {
 	away := appsv1.DaemonSetCondition{Type: failure.ConditionHostsAway, Status: corev1.ConditionTrue, Reason: reasons.WillCatchUp}
-	noRegistry := appsv1.DaemonSetCondition{Type: daemonset.ConditionImages, Reason: daemonset.ImagesUnreachable}
+	noRegistry := appsv1.DaemonSetCondition{Type: daemonset.ConditionImages, Reason: reasons.RegistryUnreachable}
 	for name, c := range map[string]struct {
 		conditions []appsv1.DaemonSetCondition
 		reason     string // of the host that is up
 		want       []string
 	}{
-		"in its soak time":           {reason: daemonset.CodeSoaking.String(), want: []string{reasons.NodeDown, daemonset.RolloutProgressing}},
+		"in its soak time":           {reason: daemonset.CodeSoaking.String(), want: []string{reasons.NodeDown, reasons.Progressing}},
 		"done on the other hosts":    {conditions: []appsv1.DaemonSetCondition{away}, want: []string{reasons.NodeDown}},
 		"the same with local images": {conditions: []appsv1.DaemonSetCondition{away, noRegistry}, want: []string{reasons.NodeDown}},
 	} {
@@ -31,10 +31,10 @@ func TestAnUpdateWhileAHostIsOff(t *testing.T) {
 		ds := DaemonSet{
 			DaemonSet: &appsv1.DaemonSet{Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 2, Conditions: c.conditions}},
 			Why: &daemonset.Why{
-				Rollout: daemonset.WhyRollout{State: daemonset.RolloutProgressing},
+				Rollout: daemonset.WhyRollout{State: reasons.Progressing},
 				Hosts: []daemonset.WhyHost{
-					{Host: "a", Placed: true, Current: true, State: daemonset.HostAvailable, Reason: c.reason},
-					{Host: "b", Placed: true, State: daemonset.HostSilent},
+					{Host: "a", Placed: true, Current: true, State: reasons.Available, Reason: c.reason},
+					{Host: "b", Placed: true, State: reasons.Silent},
 				},
 			},
 		}

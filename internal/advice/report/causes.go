@@ -35,18 +35,18 @@ func setImageCommand(ds *appsv1.DaemonSet, images finding.Images) string {
 // markConsequences marks the problems of a daemon set that follow from a wrong image name or a missing object.
 func markConsequences(ds *appsv1.DaemonSet, why *daemonset.Why, problems []Problem) {
 	images := wrongImages(why)
-	wrongImage := setImageCommand(ds, images) != "" && slices.ContainsFunc(problems, func(p Problem) bool { return p.Reason == daemonset.ImagesRefused })
+	wrongImage := setImageCommand(ds, images) != "" && slices.ContainsFunc(problems, func(p Problem) bool { return p.Reason == reasons.RegistryRefused })
 	missing := slices.ContainsFunc(problems, func(p Problem) bool { return missingObject.MatchString(p.Message) })
 	// The wrong name is in the current revision, so it does not explain why a host cannot pull an older revision's image.
 	oldImageFails := why != nil && slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool {
 		return !h.Current && ReasonOf(h) == daemonset.CodeImagePullBackOff.String()
 	})
 	// A rollout that has halted stays visible: it needs a decision, whatever the cause.
-	blockedByPods := slices.Contains([]string{daemonset.BlockedByAsideHosts, daemonset.BlockedByFailingHost},
+	blockedByPods := slices.Contains([]string{reasons.CannotMakePod, reasons.HostUnavailable},
 		ConditionOf(ds, daemonset.ConditionBlocked).Reason)
 	for i := range problems {
 		switch p := &problems[i]; p.Reason {
-		case daemonset.RolloutBlocked:
+		case reasons.Blocked:
 			p.Consequence = blockedByPods && (wrongImage || missing)
 		case daemonset.CodeImagePullBackOff.String():
 			p.Consequence = wrongImage && !oldImageFails

@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // addWrongImage adds the finding that a door sends for an image that the registry does not have.
@@ -31,7 +32,7 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 		create   = "picket create configmap hello -n shop --from-literal=KEY=VALUE"
 		config   = "the new pod cannot be created: CreateContainerConfigError"
 		oldPod   = "a pod of an older revision"
-		aside    = daemonset.BlockedByAsideHosts
+		aside    = reasons.CannotMakePod
 	)
 	for _, tt := range []struct {
 		name, lookup, blockedBy, reason string
@@ -42,8 +43,8 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 		{"wrong tag", notFound, "", "ErrImagePull", []string{""}, 2, []string{setImage}},
 		{"wrong tag in an update", notFound, aside, "Aside", []string{"ErrImagePull"}, 3, []string{setImage}},
 		{"wrong tag and a crash", notFound, "", "CrashLoopBackOff", []string{""}, 2, []string{setImage, "picket logs p -n shop --previous"}},
-		{"wrong tag and a lost host", notFound, daemonset.BlockedByLostHost, "ErrImagePull", []string{""}, 3, []string{setImage, "unblock"}},
-		{"wrong tag and a halted rollout", notFound, daemonset.BlockedByStuckHost, "ErrImagePull", []string{""}, 3, []string{setImage, "unblock"}},
+		{"wrong tag and a lost host", notFound, reasons.HostLost, "ErrImagePull", []string{""}, 3, []string{setImage, "unblock"}},
+		{"wrong tag and a halted rollout", notFound, reasons.HostStuck, "ErrImagePull", []string{""}, 3, []string{setImage, "unblock"}},
 		{"wrong tag and a failed pull of the old image", notFound, "", "ErrImagePull", []string{oldPod}, 2, []string{setImage, "picket describe pod p -n shop"}},
 		{"wrong login", "401", "", "ErrImagePull", []string{""}, 2, []string{"picket why ds/web -n shop", "picket describe pod p -n shop"}},
 		{"missing ConfigMap", "", aside, "Aside", []string{config, config + `: configmap "hello" not found`}, 2, []string{create}},
@@ -59,14 +60,14 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 		ds.Spec.Template.Spec.Containers = []corev1.Container{{Name: "side", Image: "box:1.53"}, {Name: "main", Image: "busybox:1.53"}}
 		ds.Status.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Reason: tt.blockedBy}}
 		if tt.lookup != "" {
-			ds.Status.Conditions = append(ds.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionImages, Reason: daemonset.ImagesRefused, Message: tt.lookup})
+			ds.Status.Conditions = append(ds.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionImages, Reason: reasons.RegistryRefused, Message: tt.lookup})
 		}
 		why := &daemonset.Why{ObjectMeta: ds.ObjectMeta}
 		if tt.blockedBy != "" {
-			why.Rollout = daemonset.WhyRollout{State: daemonset.RolloutBlocked, Command: "unblock"}
+			why.Rollout = daemonset.WhyRollout{State: reasons.Blocked, Command: "unblock"}
 		}
 		for _, message := range tt.messages {
-			why.Hosts = append(why.Hosts, daemonset.WhyHost{Pod: "p", State: daemonset.HostNotReady, Reason: tt.reason, Message: message, Current: message != oldPod})
+			why.Hosts = append(why.Hosts, daemonset.WhyHost{Pod: "p", State: reasons.NotReady, Reason: tt.reason, Message: message, Current: message != oldPod})
 		}
 		if tt.lookup == notFound {
 			addWrongImage(why, "busybox:1.53")
@@ -89,7 +90,7 @@ func TestOneMistakeInAFileIsOneProblem(t *testing.T) {
 		"RolledBack": {{Type: "ConfigOutdated", Status: corev1.ConditionTrue, Reason: "EarlierContents", Message: "detail"}},
 		"Progressing": {
 			{Type: "UpdateAtRisk", Message: "detail"},
-			{Type: daemonset.ConditionImages, Reason: daemonset.ImagesRefused, Message: "box:2 was not found"},
+			{Type: daemonset.ConditionImages, Reason: reasons.RegistryRefused, Message: "box:2 was not found"},
 		},
 	} {
 		ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Status: appsv1.DaemonSetStatus{Conditions: conditions}}
@@ -98,7 +99,7 @@ func TestOneMistakeInAFileIsOneProblem(t *testing.T) {
 		if state == "RolledBack" {
 			ds.Annotations = map[string]string{"picket.io/update-failed": "hash"}
 		} else {
-			why.Hosts = []daemonset.WhyHost{{Pod: "p", State: daemonset.HostAvailable, Reason: "Aside", Message: "ErrImagePull"}}
+			why.Hosts = []daemonset.WhyHost{{Pod: "p", State: reasons.Available, Reason: "Aside", Message: "ErrImagePull"}}
 			addWrongImage(why, "box:2")
 		}
 		shown := slices.DeleteFunc(Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}}).Problems, func(p Problem) bool { return p.Consequence })

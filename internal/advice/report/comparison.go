@@ -31,7 +31,7 @@ func FetchComparisons(ctx context.Context, why *daemonset.Why, get func(ctx cont
 	for _, h := range why.Hosts {
 		if h.Anomaly {
 			list = append(list, Comparison{Host: h.Host})
-		} else if h.Compared && h.State == daemonset.HostAvailable {
+		} else if h.Compared && h.State == reasons.Available {
 			others = append(others, Comparison{Host: h.Host})
 		}
 	}

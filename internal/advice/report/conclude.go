@@ -12,7 +12,6 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
-	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 const (
@@ -72,7 +71,7 @@ func (s *Status) mainProblem(ds DaemonSet) *Problem {
 
 // isStillStarting reports whether a daemon set creates its first pods without an error. Other daemons may crash until it runs.
 func isStillStarting(ds DaemonSet) bool {
-	if ds.Why == nil || ds.Why.Rollout.State != daemonset.RolloutProgressing || ds.Why.Rollout.Available > 0 {
+	if ds.Why == nil || ds.Why.Rollout.State != reasons.Progressing || ds.Why.Rollout.Available > 0 {
 		return false
 	}
 	return !slices.ContainsFunc(ds.Why.Hosts, func(h daemonset.WhyHost) bool { return HasFailedToStart(h, 0) })
@@ -86,7 +85,7 @@ type judge struct {
 }
 
 func (j judge) conclude(ctx context.Context, ds DaemonSet, p *Problem) {
-	if p.Reason == revisionmeta.ConditionOutdated && isComplete(ds.DaemonSet) {
+	if p.Reason == reasons.ConfigOutdated && isComplete(ds.DaemonSet) {
 		p.Final = true
 	}
 	if ds.Why == nil {
@@ -174,7 +173,7 @@ func unenforcedRestartLimit(ds DaemonSet) (limit int, applies bool) {
 	}
 	hostsDecide := (isSet || protect.RollsBack(ds.Annotations)) && !StartsWithoutTrial(ds.DaemonSet)
 	works := slices.ContainsFunc(ds.Why.Hosts, func(h daemonset.WhyHost) bool {
-		return h.Current && h.State == daemonset.HostAvailable && !HasProblem(h)
+		return h.Current && h.State == reasons.Available && !HasProblem(h)
 	})
 	return limit, !hostsDecide && !works
 }

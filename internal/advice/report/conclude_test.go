@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // crashedPod is the evidence of a fleet with one pod.
@@ -56,14 +57,14 @@ func TestWhenWaitingCannotHelp(t *testing.T) {
 			return DaemonSet{
 				DaemonSet: &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: name, Generation: 1, Annotations: c.annotations}},
 				Why: &daemonset.Why{
-					ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: c.findings}, Rollout: daemonset.WhyRollout{State: daemonset.RolloutProgressing},
-					Hosts: []daemonset.WhyHost{{Host: "a", Pod: "p", Current: true, State: daemonset.HostNotReady, Reason: reason, Since: &began}},
+					ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: c.findings}, Rollout: daemonset.WhyRollout{State: reasons.Progressing},
+					Hosts: []daemonset.WhyHost{{Host: "a", Pod: "p", Current: true, State: reasons.NotReady, Reason: reason, Since: &began}},
 				},
 			}
 		}
 		sets := []DaemonSet{setOf("web", c.reason)}
 		if c.otherWorks {
-			sets[0].Why.Hosts = append(sets[0].Why.Hosts, daemonset.WhyHost{Host: "b", Current: true, State: daemonset.HostAvailable})
+			sets[0].Why.Hosts = append(sets[0].Why.Hosts, daemonset.WhyHost{Host: "b", Current: true, State: reasons.Available})
 		}
 		if c.otherStarts {
 			sets = append(sets, setOf("database", "ContainerCreating"))
@@ -104,8 +105,8 @@ func TestProgressHasTheCauseOfAnError(t *testing.T) {
 	} {
 		meta := metav1.ObjectMeta{Namespace: "shop", Name: "web"}
 		sets := []DaemonSet{{DaemonSet: &appsv1.DaemonSet{ObjectMeta: meta}, Why: &daemonset.Why{
-			ObjectMeta: meta, Rollout: daemonset.WhyRollout{State: daemonset.RolloutProgressing, Message: "counts"},
-			Hosts: []daemonset.WhyHost{{Host: "a", Pod: "p", Current: true, State: daemonset.HostNotReady, Reason: reason, Message: "cannot set up the pod…"}},
+			ObjectMeta: meta, Rollout: daemonset.WhyRollout{State: reasons.Progressing, Message: "counts"},
+			Hosts: []daemonset.WhyHost{{Host: "a", Pod: "p", Current: true, State: reasons.NotReady, Reason: reason, Message: "cannot set up the pod…"}},
 		}}}
 		pods := crashedPod{pod: &corev1.Pod{}}
 		s := Build(Input{DaemonSets: sets})

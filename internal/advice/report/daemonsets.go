@@ -35,18 +35,18 @@ func ConditionOf(ds *appsv1.DaemonSet, kind appsv1.DaemonSetConditionType) appsv
 
 // IsNote reports whether the state of a rollout is no problem, but needs an explanation.
 func IsNote(state string) bool {
-	return state == daemonset.RolloutHeld || state == daemonset.RolloutWindow || state == daemonset.RolloutNoHosts
+	return state == reasons.Held || state == reasons.WaitingForWindow || state == reasons.NoHosts
 }
 
 // addDaemonSet adds the line and the problems of a daemon set. why may be nil.
 func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 	line := DaemonSetLine{
-		Namespace: ds.Namespace, Name: ds.Name, Rollout: daemonset.RolloutComplete,
+		Namespace: ds.Namespace, Name: ds.Name, Rollout: reasons.Complete,
 		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
 		HostsAway: ConditionOf(ds, failure.ConditionHostsAway).Reason,
 	}
 	// A fleet without a registry has this failure all the time, so it follows the other problems.
-	lacksRegistry := ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesUnreachable
+	lacksRegistry := ConditionOf(ds, daemonset.ConditionImages).Reason == reasons.RegistryUnreachable
 	if !lacksRegistry {
 		s.addTagLookup(ds, why, &line)
 	}
@@ -59,7 +59,7 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 		}
 		s.addWhy(why)
 	case HasNoHosts(ds):
-		line.Rollout, line.Message, line.Command = daemonset.RolloutNoHosts, "this DaemonSet matches no host", whyCommand(ds)
+		line.Rollout, line.Message, line.Command = reasons.NoHosts, "this DaemonSet matches no host", whyCommand(ds)
 	case !IsSettled(ds):
 		line.Rollout = s.addUnexamined(ds)
 	}
@@ -78,7 +78,7 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
 // unless all pods are available and stable and the update waits for a user.
 func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 	p := Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: reasons.NotAvailable, Message: ConditionOf(ds, daemonset.ConditionAvailable).Message, Command: whyCommand(ds)}
-	state, waits := daemonset.RolloutProgressing, false
+	state, waits := reasons.Progressing, false
 	switch progress, blocked := ConditionOf(ds, daemonset.ConditionProgressing), ConditionOf(ds, daemonset.ConditionBlocked); {
 	case isRolledBack(ds):
 		p.Reason, p.Message = reasons.RolledBack, progress.Message
@@ -88,22 +88,22 @@ func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 	case IsDoneWhereReachable(ds, true) && !isUnstable(ds):
 		return state // the unreachable hosts are reported
 	case isComplete(ds):
-		state = daemonset.RolloutComplete
+		state = reasons.Complete
 	case progress.Reason == reasons.RolloutPaused:
-		state, waits = daemonset.RolloutPaused, true
-	case blocked.Reason == daemonset.BlockedByWave:
-		state, waits = daemonset.RolloutHeld, true
+		state, waits = reasons.Paused, true
+	case blocked.Reason == reasons.WaveHeld:
+		state, waits = reasons.Held, true
 	case blocked.Reason == reasons.WindowClosed:
-		state, waits = daemonset.RolloutWindow, true
+		state, waits = reasons.WaitingForWindow, true
 	case blocked.Status == corev1.ConditionTrue:
-		state, p.Reason, p.Message = daemonset.RolloutBlocked, daemonset.RolloutBlocked, blocked.Message
+		state, p.Reason, p.Message = reasons.Blocked, reasons.Blocked, blocked.Message
 	case progress.Reason == reasons.WaitingForDelete:
-		state, waits = daemonset.RolloutOnDelete, true
+		state, waits = reasons.WaitingForDelete, true
 	}
 	switch available := ds.Status.NumberAvailable == ds.Status.DesiredNumberScheduled; {
-	case !available || state == daemonset.RolloutBlocked:
+	case !available || state == reasons.Blocked:
 	case isUnstable(ds):
-		p.Reason, p.Message = daemonset.ReasonUnstable, ConditionOf(ds, daemonset.ConditionUnstable).Message
+		p.Reason, p.Message = reasons.Unstable, ConditionOf(ds, daemonset.ConditionUnstable).Message
 	case waits:
 		return state
 	default:
@@ -125,7 +125,7 @@ func (s *Status) addWhy(why *daemonset.Why) {
 	if IsHeldByAnomaly(why) {
 		rollout.SoakSeconds = soakAhead(why.Waves) // clients wait for one more soak time
 	}
-	if why.Rollout.State == daemonset.RolloutBlocked || why.Rollout.State == reasons.RolledBack {
+	if why.Rollout.State == reasons.Blocked || why.Rollout.State == reasons.RolledBack {
 		s.add(rollout)
 	}
 	explained := awaitsOnlyUnreachable(why.Hosts)
@@ -139,7 +139,7 @@ func (s *Status) addWhy(why *daemonset.Why) {
 			s.add(p)
 		}
 	}
-	if (why.Rollout.State == daemonset.RolloutProgressing && !explained) || why.Rollout.State == reasons.Delayed {
+	if (why.Rollout.State == reasons.Progressing && !explained) || why.Rollout.State == reasons.Delayed {
 		rollout.SoakSeconds = soakAhead(why.Waves)
 		s.add(rollout)
 	}
@@ -147,9 +147,9 @@ func (s *Status) addWhy(why *daemonset.Why) {
 
 // awaitsOnlyUnreachable reports whether some hosts are unreachable, and all others have finished their update and its soak time.
 func awaitsOnlyUnreachable(hosts []daemonset.WhyHost) bool {
-	isSilent := func(h daemonset.WhyHost) bool { return h.State == daemonset.HostSilent }
+	isSilent := func(h daemonset.WhyHost) bool { return h.State == reasons.Silent }
 	isBusy := func(h daemonset.WhyHost) bool {
-		isDone := h.Current && h.State == daemonset.HostAvailable && h.Reason == ""
+		isDone := h.Current && h.State == reasons.Available && h.Reason == ""
 		return h.Placed && !isSilent(h) && !isDone
 	}
 	return slices.ContainsFunc(hosts, isSilent) && !slices.ContainsFunc(hosts, isBusy)
@@ -184,17 +184,17 @@ func (s *Status) bestDetailsFirst(hosts []daemonset.WhyHost) []daemonset.WhyHost
 // HasProblem reports whether a host's pod has a problem that is not just its turn in an update.
 func HasProblem(h daemonset.WhyHost) bool {
 	switch h.State {
-	case daemonset.HostNotReady, daemonset.HostFailed:
+	case reasons.NotReady, reasons.Failed:
 		return true
-	case daemonset.HostNoPod:
+	case reasons.NoPod:
 		return h.Placed && h.Reason != daemonset.CodeWave.String() && h.Reason != daemonset.CodeFirstPod.String()
 	}
-	return h.Reason == daemonset.ReasonUnstable || h.Reason == daemonset.CodeAside.String() || h.Reason == daemonset.CodeSurgeFails.String()
+	return h.Reason == reasons.Unstable || h.Reason == daemonset.CodeAside.String() || h.Reason == daemonset.CodeSurgeFails.String()
 }
 
 // IsPodFailing reports whether the problem of a host is that its pod does not become ready or is unstable.
 func IsPodFailing(h daemonset.WhyHost) bool {
-	return h.Pod != "" && (h.State == daemonset.HostNotReady || h.State == daemonset.HostFailed || h.Reason == daemonset.ReasonUnstable)
+	return h.Pod != "" && (h.State == reasons.NotReady || h.State == reasons.Failed || h.Reason == reasons.Unstable)
 }
 
 // ReasonOf returns a reason that is equal for hosts with the same problem.

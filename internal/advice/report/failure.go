@@ -13,21 +13,23 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // addFailure adds the stored cause to the problem of a daemon set's rollout. A retry has no such problem, so its failure becomes one.
 func (s *Status) addFailure(ds *appsv1.DaemonSet) {
 	failed, of := ConditionOf(ds, failure.ConditionFailed), ds.Namespace+"/"+ds.Name
 	i := slices.IndexFunc(s.Problems, func(p Problem) bool {
-		return p.DaemonSet == of && (p.Reason == failure.RolledBack || p.Reason == daemonset.RolloutBlocked)
+		return p.DaemonSet == of && (p.Reason == reasons.RolledBack || p.Reason == reasons.Blocked)
 	})
 	if i >= 0 {
 		s.Problems[i].Final = IsStalled(ds)
 	}
 	switch {
-	case failed.Reason == failure.Retrying:
-		s.add(Problem{DaemonSet: of, Reason: failure.Retrying, Message: failed.Message, Since: timeOrNil(failed.LastTransitionTime), Command: whyCommand(ds)})
+	case failed.Reason == reasons.Retrying:
+		s.add(Problem{DaemonSet: of, Reason: reasons.Retrying, Message: failed.Message, Since: timeOrNil(failed.LastTransitionTime), Command: whyCommand(ds)})
 	case failed.Reason != "" && i >= 0:
 		s.Problems[i].Message += ". Cause: " + failed.Message
 	}
@@ -62,7 +64,7 @@ func adviseMoreRestarts(log string, limit int) string {
 		return ""
 	}
 	return fmt.Sprintf("\nIf the daemon exits while it waits for another daemon or service, raise the annotation %s (now %d)",
-		daemonset.AnnotationMaxRestarts, limit)
+		protect.MaxRestarts, limit)
 }
 
 // failureLogTimeout limits the wait for the failed host, which may not respond.
@@ -89,7 +91,7 @@ func DescribeFailureLog(ctx context.Context, why *daemonset.Why, get func(ctx co
 // FetchFailureLog requests the end of the failed pod's log from its host, and removes the colors. It is empty if no pod has failed.
 func FetchFailureLog(ctx context.Context, why *daemonset.Why, get func(ctx context.Context, path string) ([]byte, error)) ([]byte, error) {
 	f := why.Failure
-	if f == nil || (f.Pod == "" && f.Reason != failure.CheckFailed) {
+	if f == nil || (f.Pod == "" && f.Reason != reasons.CheckFailed) {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, failureLogTimeout)

@@ -48,11 +48,11 @@ func (s *Status) addImages(list []daemonset.FleetImage, sets []DaemonSet, nodes 
 func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *DaemonSetLine) {
 	c, command := ConditionOf(ds, daemonset.ConditionImages), whyCommand(ds)
 	switch c.Reason {
-	case daemonset.ImagesImported, daemonset.ImagesLocal:
+	case reasons.ImportedImage, reasons.LocalImages:
 		line.Message, line.Command = c.Message, command
-	case daemonset.ImagesFallback, daemonset.ImagesRefused, daemonset.ImagesUnreachable:
+	case reasons.FallbackImage, reasons.RegistryRefused, reasons.RegistryUnreachable:
 		runsEverywhere := isComplete(ds) || IsDoneWhereReachable(ds, true)
-		mayBeCause := c.Reason == daemonset.ImagesFallback || why == nil || mayLackImages(ds, why, c.Reason)
+		mayBeCause := c.Reason == reasons.FallbackImage || why == nil || mayLackImages(ds, why, c.Reason)
 		if !runsEverywhere && mayBeCause {
 			switch setImage := setImageCommand(ds, wrongImages(why)); {
 			case setImage == "":
@@ -70,9 +70,9 @@ func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *Da
 // so an unreachable registry does not explain a container that has started. A refused tag may, because the image is not the intended one.
 func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why, lookup string) bool {
 	switch why.Rollout.State {
-	case daemonset.RolloutRebooting, daemonset.RolloutComplete: // why is newer than ds, so a host may be back by now
+	case reasons.WaitingForReboot, reasons.Complete: // why is newer than ds, so a host may be back by now
 		return false
-	case daemonset.RolloutProgressing, daemonset.RolloutBlocked, reasons.Delayed:
+	case reasons.Progressing, reasons.Blocked, reasons.Delayed:
 		for _, c := range podspec.Containers(&ds.Spec.Template.Spec) {
 			if c.ImagePullPolicy == corev1.PullAlways {
 				return true
@@ -80,8 +80,8 @@ func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why, lookup string) bool
 		}
 	}
 	return slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool {
-		hasOtherCause := slices.Contains([]string{kindExit, kindProbe, reasons.Other, reasons.CreateContainerConfigError}, kindOf(h))
-		return HasProblem(h) && (!hasOtherCause || lookup == daemonset.ImagesRefused)
+		hasOtherCause := slices.Contains([]string{reasons.CrashLoopBackOff, reasons.ReadinessProbe, reasons.Other, reasons.CreateContainerConfigError}, kindOf(h))
+		return HasProblem(h) && (!hasOtherCause || lookup == reasons.RegistryRefused)
 	})
 }
 

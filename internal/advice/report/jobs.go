@@ -38,7 +38,7 @@ type JobLine struct {
 }
 
 // IsDone reports whether the Job has succeeded on all its hosts.
-func (l JobLine) IsDone() bool { return l.State == job.JobComplete && l.Missed == 0 }
+func (l JobLine) IsDone() bool { return l.State == reasons.Complete && l.Missed == 0 }
 
 // addJob adds the line of a Job, and at most one problem. Call it after addHosts.
 func (s *Status) addJob(j *batchv1.Job) {
@@ -54,14 +54,14 @@ func (s *Status) addJob(j *batchv1.Job) {
 	}
 	s.Jobs = append(s.Jobs, line)
 	p := Problem{Job: key, Reason: c.Reason, Message: c.Message, Since: timeOrNil(c.LastTransitionTime), Command: whyJobCommand(key)}
-	switch finished := state == job.JobComplete || state == job.JobFailed; {
+	switch finished := state == reasons.Complete || state == reasons.Failed; {
 	case line.IsDone():
 		return
 	case finished:
 		p.Command += "  # to clear this problem, run: picket delete " + target
 	case j.Labels[LabelManagedBy] == ManagedByEach: // the command shows its user what happens
 		return
-	case state == job.JobFailing, state == job.JobBlocked && !s.isWaitExpected(c.Reason):
+	case state == job.JobFailing, state == reasons.Blocked && !s.isWaitExpected(c.Reason):
 	case line.Failed > 0:
 		p.Reason, p.Since = reasons.HostsFailed, nil
 		p.Message = fmt.Sprintf("failed on %d of %d hosts so far, and continues", line.Failed, line.Desired)
@@ -76,7 +76,7 @@ func resumeCommand(j *batchv1.Job, state, reason, target string) string {
 	switch {
 	case reason == reasons.WindowClosed:
 		return job.IgnoreWindowCommand(target)
-	case state == job.JobHeld:
+	case state == reasons.Held:
 		return "picket rollout promote " + target
 	case state != job.JobSuspended:
 		return ""

@@ -32,15 +32,15 @@ func TestProblemsOfJobs(t *testing.T) {
 		alsoOfEach    bool
 	}{
 		{job.JobRunning, "", job.Counts{Running: 1}, "", false},
-		{job.JobComplete, job.ReasonCompleted, job.Counts{Succeeded: 3}, "", false},
-		{job.JobBlocked, reasons.OtherReboot, job.Counts{}, "", false},
+		{reasons.Complete, job.ReasonCompleted, job.Counts{Succeeded: 3}, "", false},
+		{reasons.Blocked, reasons.OtherReboot, job.Counts{}, "", false},
 		{job.JobRunning, "", job.Counts{Failed: 1}, "HostsFailed: " + why, false},
 		{job.JobFailing, job.ReasonBackoffLimitExceeded, job.Counts{Failed: 1}, "BackoffLimitExceeded: " + why, false},
-		{job.JobBlocked, reasons.HostUnreachable, job.Counts{}, "HostUnreachable: " + why, false},
-		{job.JobHeld, reasons.WaveHeld, job.Counts{}, "note: picket rollout promote job/x -n ops", true},
+		{reasons.Blocked, reasons.HostUnreachable, job.Counts{}, "HostUnreachable: " + why, false},
+		{reasons.Held, reasons.WaveHeld, job.Counts{}, "note: picket rollout promote job/x -n ops", true},
 		{job.JobSuspended, "JobSuspended", job.Counts{}, `note: picket patch job/x -n ops -p '{"spec":{"suspend":false}}'`, true},
-		{job.JobFailed, reasons.HostLost, job.Counts{Failed: 1}, "HostLost: " + finished, true},
-		{job.JobComplete, reasons.HostsMissed, job.Counts{Missed: 1}, "HostsMissed: " + finished, true},
+		{reasons.Failed, reasons.HostLost, job.Counts{Failed: 1}, "HostLost: " + finished, true},
+		{reasons.Complete, reasons.HostsMissed, job.Counts{Missed: 1}, "HostsMissed: " + finished, true},
 	} {
 		for _, ofEach := range []bool{false, true} {
 			j, want, got := servedJob("x", tt.state, tt.reason, tt.counts), tt.want, ""
@@ -66,7 +66,7 @@ func TestProblemsOfJobs(t *testing.T) {
 }
 
 func TestEachFailedJobHasItsOwnProblem(t *testing.T) {
-	s := Build(Input{Jobs: []batchv1.Job{servedJob("a", job.JobFailed, reasons.NoHosts, job.Counts{}), servedJob("b", job.JobFailed, reasons.NoHosts, job.Counts{})}})
+	s := Build(Input{Jobs: []batchv1.Job{servedJob("a", reasons.Failed, reasons.NoHosts, job.Counts{}), servedJob("b", reasons.Failed, reasons.NoHosts, job.Counts{})}})
 	if len(s.Problems) != 2 || s.Problems[1].Job != "ops/b" {
 		t.Errorf("the problems are %+v", s.Problems)
 	}
@@ -74,7 +74,7 @@ func TestEachFailedJobHasItsOwnProblem(t *testing.T) {
 
 func TestJobMayWaitForARebootingHost(t *testing.T) {
 	down := corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionUnknown, Reason: "NodeDown"}
-	in := Input{Nodes: []corev1.Node{hostWith("a", down), hostWith("b")}, Jobs: []batchv1.Job{servedJob("x", job.JobBlocked, reasons.HostUnreachable, job.Counts{})}}
+	in := Input{Nodes: []corev1.Node{hostWith("a", down), hostWith("b")}, Jobs: []batchv1.Job{servedJob("x", reasons.Blocked, reasons.HostUnreachable, job.Counts{})}}
 	markRebooting(&in.Nodes[0], false)
 	if s := Build(in); !s.OK {
 		t.Errorf("the problems are %s", reasonsAndHosts(s))

@@ -9,6 +9,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 )
 
@@ -36,7 +37,7 @@ func (s *Status) addChangedLabels(ds DaemonSet) {
 	c := ChangedLabels{DaemonSet: ds.Namespace + "/" + ds.Name}
 	for _, h := range ds.Why.Hosts {
 		isReplaceable := h.Placed && h.Pod != ""
-		if h.LabelsChanged && isReplaceable && !slices.Contains([]string{daemonset.HostSilent, daemonset.HostRebooting, daemonset.HostTerminating}, h.State) {
+		if h.LabelsChanged && isReplaceable && !slices.Contains([]string{reasons.Silent, reasons.Rebooting, reasons.Terminating}, h.State) {
 			c.Hosts, c.Pods = append(c.Hosts, h.Host), append(c.Pods, h.Pod)
 		}
 	}

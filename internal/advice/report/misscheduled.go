@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Misscheduled lists the pods of a daemon set that keep running on hosts with a NoSchedule taint that it does not tolerate. They are not a
@@ -25,7 +26,7 @@ func HasMisscheduled(ds *appsv1.DaemonSet) bool { return ds.Status.NumberMissche
 
 // MisscheduledHosts returns the reachable hosts that keep a pod although the daemon set does not select them.
 func MisscheduledHosts(why *daemonset.Why) (hosts []daemonset.WhyHost) {
-	mayBeGone := []string{daemonset.HostSilent, daemonset.HostRebooting, daemonset.HostTerminating}
+	mayBeGone := []string{reasons.Silent, reasons.Rebooting, reasons.Terminating}
 	for _, h := range why.Hosts {
 		isMisscheduled := h.Pod != "" && !h.Placed && !h.Guess
 		if isMisscheduled && !slices.Contains(mayBeGone, h.State) {

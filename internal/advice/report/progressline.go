@@ -12,7 +12,7 @@ import (
 // Progress returns one line about a rollout, for a log. It has no countdown, so it changes only when the rollout does.
 func Progress(why *daemonset.Why) string {
 	r := why.Rollout
-	if r.State == daemonset.RolloutComplete {
+	if r.State == reasons.Complete {
 		return countedProgress(DaemonSetLine{Namespace: why.Namespace, Name: why.Name, Desired: r.Desired, Updated: r.Updated, Available: r.Available})
 	}
 	return why.Namespace + "/" + why.Name + ": " + r.Message
@@ -30,9 +30,9 @@ func (s *Status) describeErrors(why *daemonset.Why, now time.Time) (text string)
 			return p.DaemonSet == why.Namespace+"/"+why.Name && p.Reason == ReasonOf(g.First)
 		})
 		switch kind := kindOf(g.First); {
-		case kind == kindExit:
+		case kind == reasons.CrashLoopBackOff:
 			cause = "a container has failed"
-		case kind == kindProbe:
+		case kind == reasons.ReadinessProbe:
 			cause = "the readiness probe fails"
 		case i >= 0:
 			cause = s.Problems[i].Message
@@ -45,9 +45,9 @@ func (s *Status) describeErrors(why *daemonset.Why, now time.Time) (text string)
 // NextCommand returns a line with the command of a rollout. The command of a failed update does not continue that update.
 func NextCommand(r daemonset.WhyRollout) string {
 	switch r.State {
-	case daemonset.RolloutNoHosts:
+	case reasons.NoHosts:
 		return "To check the hosts, run: " + r.Command
-	case daemonset.RolloutBlocked, reasons.RolledBack:
+	case reasons.Blocked, reasons.RolledBack:
 		return "Suggested command: " + r.Command
 	}
 	return "To continue, run: " + r.Command

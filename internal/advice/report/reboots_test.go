@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // hostWith returns a Node that is ready unless the conditions say otherwise.
@@ -98,12 +99,12 @@ func TestOverdueHostIsAProblem(t *testing.T) {
 // A fleet without a registry runs imported images, and its tag lookups fail all the time.
 func TestRebootDoesNotMakeAFailedLookupAProblem(t *testing.T) {
 	ds := &appsv1.DaemonSet{Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 2, Conditions: []appsv1.DaemonSetCondition{
-		{Type: daemonset.ConditionImages, Status: corev1.ConditionFalse, Reason: daemonset.ImagesUnreachable},
+		{Type: daemonset.ConditionImages, Status: corev1.ConditionFalse, Reason: reasons.RegistryUnreachable},
 	}}}
 	ds.Spec.Template.Spec.Containers = []corev1.Container{{ImagePullPolicy: corev1.PullAlways}}
 	for state, want := range map[string]string{
-		daemonset.RolloutRebooting: "", daemonset.RolloutHeld: "", daemonset.RolloutWindow: "", daemonset.RolloutPaused: "",
-		daemonset.RolloutProgressing: "Progressing[] RegistryUnreachable[]",
+		reasons.WaitingForReboot: "", reasons.Held: "", reasons.WaitingForWindow: "", reasons.Paused: "",
+		reasons.Progressing: "Progressing[] RegistryUnreachable[]",
 	} {
 		why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: state}}
 		if got := reasonsAndHosts(Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}})); got != want {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -164,7 +165,7 @@ type Problem struct {
 
 // IsProgress reports whether the problem is only that a healthy update has not ended yet.
 func (p Problem) IsProgress() bool {
-	return p.DaemonSet != "" && p.Reason == daemonset.RolloutProgressing && !p.Final
+	return p.DaemonSet != "" && p.Reason == reasons.Progressing && !p.Final
 }
 
 // add adds a problem, or merges it into an existing problem with the same daemon set or Job, and the same reason. With groupByMessage, the

@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 func TestAPodThatIsNeverReadyEndsTheWait(t *testing.T) {
 	for reason, want := range map[string][2]bool{"CrashLoopBackOff": {true, true}, "ReadinessProbe": {false, true}, "ContainerCreating": {false, false}} {
-		h := daemonset.WhyHost{Pod: "web-x2z4k", State: daemonset.HostNotReady, Reason: reason}
+		h := daemonset.WhyHost{Pod: "web-x2z4k", State: reasons.NotReady, Reason: reason}
 		if got := [2]bool{HasFailedToStart(h, 5*time.Second), HasFailedToStart(h, 10*time.Minute)}; got != want {
 			t.Errorf("%s: failed after 5 seconds and after 10 minutes: %v", reason, got)
 		}

@@ -30,18 +30,11 @@ func HasError(h daemonset.WhyHost, now time.Time) bool {
 	return HasFailedToStart(h, 0)
 }
 
-// These are the kinds of Trouble whose message changes although the cause is the same.
-const (
-	kindExit  = reasons.CrashLoopBackOff
-	kindPull  = reasons.ImagePullBackOff
-	kindProbe = reasons.ReadinessProbe
-)
-
 // kindOf returns one value for all the reasons that a failing container passes through.
 func kindOf(h daemonset.WhyHost) string {
 	switch h.Reason {
-	case reasons.Error, reasons.Completed, reasons.OOMKilled, reasons.StartError, reasons.RunContainerError, daemonset.ReasonUnstable:
-		return kindExit
+	case reasons.Error, reasons.Completed, reasons.OOMKilled, reasons.StartError, reasons.RunContainerError, reasons.Unstable:
+		return reasons.CrashLoopBackOff
 	}
 	return ReasonOf(h)
 }
@@ -92,10 +85,10 @@ func diagnoseFailingPod(pods Pods, namespace string, h daemonset.WhyHost) Troubl
 	t.Line = cmp.Or(d.Message, h.Message)
 	switch {
 	case exit != "":
-		t.Kind, t.Detail = kindExit, exit
-	case t.Kind == kindExit:
+		t.Kind, t.Detail = reasons.CrashLoopBackOff, exit
+	case t.Kind == reasons.CrashLoopBackOff:
 		t.Line = d.Message
-	case t.Kind != kindPull && t.Kind != kindProbe:
+	case t.Kind != reasons.ImagePullBackOff && t.Kind != reasons.ReadinessProbe:
 		t.Detail = WithoutVariables(strings.ReplaceAll(t.Line, h.Pod, ""))
 	}
 	return t

@@ -18,7 +18,7 @@ import (
 // retry that the window holds.
 func RolloutError(ds *appsv1.DaemonSet) error {
 	err, failed := verdictError(ds), ConditionOf(ds, failure.ConditionFailed)
-	if reason, message := BlockedReason(ds); reason == reasons.WindowClosed && failed.Reason == failure.Retrying {
+	if reason, message := BlockedReason(ds); reason == reasons.WindowClosed && failed.Reason == reasons.Retrying {
 		return fmt.Errorf("daemon set %q: %s: %s", ds.Name, failed.Message, message)
 	}
 	if err != nil && failed.Message != "" {
@@ -32,12 +32,12 @@ func verdictError(ds *appsv1.DaemonSet) error {
 		return fmt.Errorf("daemon set %q: %s", ds.Name, ConditionOf(ds, daemonset.ConditionProgressing).Message)
 	}
 	switch reason, message := BlockedReason(ds); reason {
-	case daemonset.BlockedByStuckHost:
+	case reasons.HostStuck:
 		if _, failsEarly := daemonset.MaxRestarts(ds); failsEarly { // the deadline may be minutes away
 			return fmt.Errorf("the rollout of daemon set %q has %s", ds.Name, message)
 		}
 		return fmt.Errorf("daemon set %q exceeded its progress deadline: %s", ds.Name, message)
-	case daemonset.BlockedByStuckWave, reasons.CheckFailed, reasons.RemovalHeld:
+	case reasons.WaveStuck, reasons.CheckFailed, reasons.RemovalHeld:
 		return fmt.Errorf("the rollout of daemon set %q is blocked: %s", ds.Name, message)
 	case reasons.AnomalyHeld:
 		if IsStalled(ds) { // the hold has outlasted a further soak time
@@ -72,12 +72,12 @@ func BlockedReason(ds *appsv1.DaemonSet) (reason, message string) {
 
 // OutdatedConfig returns the problem of a daemon set that runs earlier contents of its ConfigMaps, if it does.
 func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
-	c, orSecret := ConditionOf(ds, revisionmeta.ConditionOutdated), ""
+	c, orSecret := ConditionOf(ds, reasons.ConfigOutdated), ""
 	if protect.IsOn(ds.Annotations) {
 		orSecret = " or Secret"
 	}
 	p := Problem{
-		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: revisionmeta.ConditionOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
+		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: reasons.ConfigOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
 		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the ConfigMap" + orSecret,
 	}
 	if c.Reason == reasons.ConfigMapDeleted || c.Reason == reasons.ContentsNotRestored {
@@ -92,7 +92,7 @@ func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
 // as such only if wasAwayBefore: the caller has not seen it fail during the update.
 func IsDoneWhereReachable(ds *appsv1.DaemonSet, wasAwayBefore bool) bool {
 	// Pods with a fallback image do not run the change.
-	if ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
+	if ConditionOf(ds, daemonset.ConditionImages).Reason == reasons.FallbackImage {
 		return false
 	}
 	reason := ConditionOf(ds, failure.ConditionHostsAway).Reason

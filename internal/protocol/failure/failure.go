@@ -38,21 +38,9 @@ func BothFail(s appsv1.DaemonSetStatus) string {
 // ReturnMessage explains a revision that a door has made current again after its rollback.
 const ReturnMessage = "picket has returned to it, because most pods failed after its rollback"
 
-// These are the states of a failure that has been neither corrected nor accepted.
-const (
-	RolledBack = reasons.RolledBack
-	Halted     = reasons.Halted
-	Retrying   = reasons.Retrying // the revision was applied again, and no canary has passed yet
-)
-
-// These are picket's own reasons of a Cause. All others are Kubernetes' reasons of a container, such as OOMKilled or ErrImagePull.
-const (
-	Exited      = "Exited"
-	Evicted     = reasons.Evicted
-	NotReady    = reasons.NotReady
-	CheckFailed = reasons.CheckFailed
-	CutOff      = reasons.CutOff
-)
+// Exited is a reason of a Cause. picket's other reasons are Evicted, NotReady, CheckFailed and CutOff of package reasons. The rest are
+// Kubernetes' reasons of a container, such as OOMKilled or ErrImagePull.
+const Exited = "Exited"
 
 // Outlook is the content of ConditionAtRisk; zero if no new pod is in trouble.
 type Outlook struct {
@@ -100,7 +88,7 @@ func (c *Cause) SetExit(code int32) {
 // TookPodDown reports whether the revision has run. An image or an object that is missing harms no host, and may exist by now.
 func (c Cause) TookPodDown() bool {
 	missing := slices.Contains([]string{reasons.ErrImagePull, reasons.ErrImageNeverPull, reasons.InvalidImageName, reasons.CreateContainerConfigError}, c.Reason)
-	return !missing && (c.Pod != "" || c.ExitCode != nil || slices.Contains([]string{Evicted, NotReady, CheckFailed, CutOff}, c.Reason))
+	return !missing && (c.Pod != "" || c.ExitCode != nil || slices.Contains([]string{reasons.Evicted, reasons.NotReady, reasons.CheckFailed, reasons.CutOff}, c.Reason))
 }
 
 // HostAdvice replaces the advice to correct a manifest if a pod could not be set up.
@@ -135,13 +123,13 @@ func (c Cause) String() string {
 	switch {
 	case c.ExitCode != nil:
 		text = c.describeExit()
-	case c.Reason == Evicted:
+	case c.Reason == reasons.Evicted:
 		text = "the pod was evicted"
-	case c.Reason == NotReady:
+	case c.Reason == reasons.NotReady:
 		text = "the pod was not ready"
 	case c.Reason == reasons.ContainerCreating, c.Reason == reasons.FailedCreatePodSandBox:
 		text = "the pod could not be set up"
-	case c.Reason == CutOff:
+	case c.Reason == reasons.CutOff:
 		text = "the host lost contact with the other hosts while it ran the pod"
 	}
 	if c.Message != "" {
@@ -171,7 +159,7 @@ func (c Cause) describeExit() string {
 
 // String returns a text such as "revision 2 failed on host-01: container main exited with code 78".
 func (f Failure) String() string {
-	if f.Reason != CheckFailed {
+	if f.Reason != reasons.CheckFailed {
 		return fmt.Sprintf("revision %d failed on %s: %s", f.Revision, f.Host, f.Cause)
 	}
 	const maxNamed = 3
@@ -188,7 +176,7 @@ func (f Failure) String() string {
 
 // OfCheck returns the failure that a round of a check shows, without its revision.
 func OfCheck(round wavecheck.Round) Failure {
-	f := Failure{At: round.At, Cause: Cause{Reason: CheckFailed}}
+	f := Failure{At: round.At, Cause: Cause{Reason: reasons.CheckFailed}}
 	for _, r := range round.Hosts {
 		if r.Failing {
 			f.Host, f.Message = cmp.Or(f.Host, r.Host), cmp.Or(f.Message, r.Cause)

@@ -12,14 +12,22 @@ const prefix = "picket.io/"
 // These are the annotations that can have a default. Package daemonset documents them.
 const (
 	// Annotation, if "true", supplies the defaults to a DaemonSet. If it is "false", the fleet's defaults do not apply.
-	Annotation      = prefix + "protect"
-	Waves           = prefix + "waves"
-	WaveSoak        = prefix + "wave-soak"
-	OnFailure       = prefix + "on-failure"
-	MaxRestarts     = prefix + "max-restarts"
+	Annotation = prefix + "protect"
+	// Waves lists label selectors, separated by ";", for updating one group of hosts after another. A host belongs to the first selector
+	// that matches; all other hosts are the last wave. Any wave can also be a percentage, and the first a number of hosts.
+	Waves = prefix + "waves"
+	// WaveSoak is how long a wave's pods must be available before the next wave begins: one duration per wave, separated by ",". The last
+	// duration applies to all remaining waves. A wave with the value Hold waits for a promotion.
+	WaveSoak = prefix + "wave-soak"
+	// OnFailure is Halt or Rollback: what happens if a host is stuck in its turn. Without protection, Halt is the default.
+	OnFailure = prefix + "on-failure"
+	// MaxRestarts (default 5) is how often a new pod may be disrupted before it has completed a soak time.
+	MaxRestarts = prefix + "max-restarts"
+	// RestartOnConfig, if "true", makes a change of a ConfigMap or Secret that the template refers to start an update.
 	RestartOnConfig = prefix + "restart-on-config"
-	Deadline        = prefix + "progress-deadline"
-	OnAnomaly       = prefix + "on-anomaly" // see AnomalyPolicy
+	// Deadline (seconds, default 600) is how long a host's turn may take before the host counts as stuck.
+	Deadline  = prefix + "progress-deadline"
+	OnAnomaly = prefix + "on-anomaly" // see AnomalyPolicy
 )
 
 // Namespace and ConfigMap name the object with the fleet's defaults. Its keys are the results of Name.

@@ -6,7 +6,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -19,7 +18,7 @@ func TestUndoTarget(t *testing.T) {
 		var history []*appsv1.ControllerRevision
 		for i, outcome := range strings.Fields(outcomes) {
 			r := &appsv1.ControllerRevision{Revision: int64(i + 1)}
-			r.Annotations, r.Labels = map[string]string{daemonset.AnnotationOutcome: outcome}, map[string]string{appsv1.ControllerRevisionHashLabelKey: outcome}
+			r.Annotations, r.Labels = map[string]string{revisionmeta.AnnotationOutcome: outcome}, map[string]string{appsv1.ControllerRevisionHashLabelKey: outcome}
 			history = append(history, r)
 		}
 		if got := revisionmeta.UndoTarget(ds, history); (got == nil) != (want == 0) || got != nil && got.Revision != want {

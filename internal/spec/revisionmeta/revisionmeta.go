@@ -1,8 +1,6 @@
 // Package revisionmeta has the annotations with which picketd records the configuration of a revision, and a return to an earlier revision.
 package revisionmeta
 
-import "github.com/picketd/picket/internal/protocol/reasons"
-
 const (
 	// AnnotationSnapshots, on a pod template, is a fingerprint that distinguishes revisions which differ only in their Contents.
 	AnnotationSnapshots = "picket.io/config-snapshots"
@@ -18,10 +16,6 @@ const (
 	// AnnotationFailed, on a DaemonSet, marks an automatic rollback that no user has dealt with yet.
 	AnnotationFailed = "picket.io/update-failed"
 )
-
-// ConditionOutdated is the condition of a DaemonSet whose current revision has earlier contents than its ConfigMaps, or
-// should have them.
-const ConditionOutdated = reasons.ConfigOutdated
 
 // KindSnapshot begins the key of a snapshot in the store and in backups. It is not a kind of the API.
 const KindSnapshot = "ConfigSnapshot"

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // modelVerdicts records which waiting clients would report success for a DaemonSet.
@@ -47,7 +48,7 @@ func (m *modelRun) verdictsOf(ds *appsv1.DaemonSet) modelVerdicts {
 	v.helm4 = observed && !holds("Stalled") && !holds("Reconciling") && // the rules of kstatus
 		min(s.CurrentNumberScheduled, s.UpdatedNumberScheduled, s.NumberAvailable, s.NumberReady) >= desired
 	blocked := report.ConditionOf(ds, daemonset.ConditionBlocked)
-	v.held = observed && holds(daemonset.ConditionBlocked) && blocked.Reason == daemonset.BlockedByWave
+	v.held = observed && holds(daemonset.ConditionBlocked) && blocked.Reason == reasons.WaveHeld
 	v.halted = observed && blocked.Reason == "HostStuck"
 	v.text = fmt.Sprintf("generation %d, observed %d; of %d pods %d updated, %d ready, %d available; %s",
 		ds.Generation, s.ObservedGeneration, desired, s.UpdatedNumberScheduled, s.NumberReady, s.NumberAvailable, blocked.Reason)
@@ -120,7 +121,7 @@ func (m *modelRun) lacksWanted(h *modelHost) bool {
 }
 
 func (h *modelHost) reportsFailure() bool {
-	return slices.ContainsFunc(h.FleetStatus().Problems, func(p report.Problem) bool { return p.Reason != daemonset.RolloutProgressing })
+	return slices.ContainsFunc(h.FleetStatus().Problems, func(p report.Problem) bool { return p.Reason != reasons.Progressing })
 }
 
 // checkFailureReported checks `picket status` on all hosts after a halt or a rollback.

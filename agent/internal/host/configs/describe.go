@@ -84,10 +84,10 @@ func (t Transaction) describeChange(from, to objects.Snapshot) string {
 	return shortlist.Commas.Join(changes, maxNamedKeys)
 }
 
-// AddCondition adds revisionmeta.ConditionOutdated to the status of a DaemonSet that does not use the live contents, or that has returned
+// AddCondition adds the condition ConfigOutdated to the status of a DaemonSet that does not use the live contents, or that has returned
 // to a revision without its contents.
 func AddCondition(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, since metav1.Time) {
-	c := appsv1.DaemonSetCondition{Type: revisionmeta.ConditionOutdated, Status: corev1.ConditionTrue, LastTransitionTime: since}
+	c := appsv1.DaemonSetCondition{Type: reasons.ConfigOutdated, Status: corev1.ConditionTrue, LastTransitionTime: since}
 	if len(history) > 0 && restored.IsPending(ds) {
 		c.Reason, c.Message = reasons.ContentsNotRestored, revisionmeta.NotRestored(history[len(history)-1])
 	}

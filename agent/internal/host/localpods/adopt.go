@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -108,7 +109,7 @@ func (m *Manager) adoptUnrecorded(ctx context.Context, uid types.UID, containers
 // StrayIdentity returns the DaemonSet and the name of a pod without a record, from the labels of its containers.
 func StrayIdentity(containers []runtime.ContainerStatus) (daemonSet types.NamespacedName, podName string) {
 	labels := containers[0].Labels
-	return types.NamespacedName{Namespace: labels[pod.LabelPodNamespace], Name: labels[pod.LabelDaemonSet]}, labels[pod.LabelPodName]
+	return types.NamespacedName{Namespace: labels[wellknown.LabelPodNamespace], Name: labels[pod.LabelDaemonSet]}, labels[wellknown.LabelPodName]
 }
 
 // ClaimStrays writes the lost records of a DaemonSet's running pods. Without them the planner would create a second pod.

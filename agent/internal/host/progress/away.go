@@ -17,7 +17,7 @@ import (
 )
 
 // hostsAway describes the selected hosts that are unreachable, if the update has nothing left to do on the others. sum is the result of
-// daemonset.SumWith for the notable statuses.
+// daemonset.Sum for the notable statuses.
 func (m *Manager) hostsAway(d *specs.Entry, sum appsv1.DaemonSetStatus, notable []daemonset.Status) specs.HostsAway {
 	isBlocked := statusof.DaemonSet(sum, daemonset.ConditionBlocked).Status == corev1.ConditionTrue
 	if isBlocked || awaitsCheck(d) {

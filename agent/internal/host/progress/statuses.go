@@ -104,7 +104,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 		Done: d.Classes.Count[daemonset.ClassDone], Away: d.Classes.Count[daemonset.ClassAway],
 		Revision: specs.CurrentRevision(d.Revisions), Latest: d.Classes.Latest, Course: course,
 	}
-	status, at := daemonset.SumWith(d.Object, statuses, rest)
+	status, at := daemonset.Sum(d.Object, statuses, rest)
 	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at, rest.Course.Check)
 	doubts := d.DoubtsOf(statuses)
 	doubts.StaysHeld = d.FollowHold(status, m.Now())

@@ -206,6 +206,6 @@ func (d *Entry) WakeUpBy(t time.Time) { d.wakeUp = instant.Sooner(d.wakeUp, t) }
 
 // PlanOf identifies the current revision of a DaemonSet, with its waves, their canaries and their check.
 func (d *Entry) PlanOf() objects.Plan {
-	waves := protect.Get(d.Object.Annotations, daemonset.AnnotationWaves) + strings.Join(protect.CopyOf(d.Object.Annotations).Canaries, ",")
+	waves := protect.Get(d.Object.Annotations, protect.Waves) + strings.Join(protect.CopyOf(d.Object.Annotations).Canaries, ",")
 	return objects.NewPlan(d.Object.UID, CurrentRevision(d.Revisions), d.RestartConfig(), waves+d.CheckQuery())
 }

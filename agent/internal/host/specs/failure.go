@@ -62,7 +62,7 @@ func (m *Manager) publishFailure(d *Entry, shown *appsv1.DaemonSet) {
 	message := f.String()
 	if d.isReturn() {
 		message += "; " + failure.ReturnMessage
-	} else if f.State == failure.Retrying {
+	} else if f.State == reasons.Retrying {
 		message += ". It was applied again, and no canary has passed yet"
 	}
 	shown.Status.Conditions = append(shown.Status.Conditions, appsv1.DaemonSetCondition{
@@ -77,11 +77,11 @@ func (d *Entry) Failure() *failure.Failure {
 	case !found:
 		return nil
 	case revisionmeta.HasFailed(d.Object):
-		f.State = failure.RolledBack
+		f.State = reasons.RolledBack
 	case ((f.Again && f.Revision == d.Revisions[len(d.Revisions)-1].Revision) || !d.IsRetry()) && statusof.IsHalted(d.Object.Status):
-		f.State = failure.Halted
+		f.State = reasons.Halted
 	case d.IsRetry() && !d.HasRetryPassed():
-		f.State = failure.Retrying
+		f.State = reasons.Retrying
 	default:
 		return nil
 	}

@@ -161,5 +161,5 @@ func (d *Entry) addFailure(shown *appsv1.DaemonSet) {
 }
 
 func isFault(blocked appsv1.DaemonSetCondition) bool {
-	return blocked.Status == corev1.ConditionTrue && !slices.Contains([]string{daemonset.BlockedByWave, daemonset.BlockedByPause, reasons.WindowClosed}, blocked.Reason)
+	return blocked.Status == corev1.ConditionTrue && !slices.Contains([]string{reasons.WaveHeld, reasons.Paused, reasons.WindowClosed}, blocked.Reason)
 }

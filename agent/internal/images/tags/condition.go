@@ -23,8 +23,8 @@ const ConditionImages = daemonset.ConditionImages
 
 // imageReasons are the reasons of ConditionImages, the most serious last.
 var imageReasons = []string{
-	daemonset.ImagesResolved, daemonset.ImagesImported, daemonset.ImagesNotKnown, daemonset.ImagesUnreachable, daemonset.ImagesLocal,
-	daemonset.ImagesRefused, daemonset.ImagesFallback,
+	reasons.Resolved, reasons.ImportedImage, reasons.NotKnown, reasons.RegistryUnreachable, reasons.LocalImages,
+	reasons.RegistryRefused, reasons.FallbackImage,
 }
 
 type revisionImages struct {
@@ -44,23 +44,23 @@ func (s revisionImages) describeTag(ref string) (reason, message string) {
 	cause := " (" + f.Host + ": " + f.Message + "); the lookup is retried"
 	switch {
 	case digest == objects.DigestPending:
-		return daemonset.ImagesNotKnown, ref + " is being looked up"
+		return reasons.NotKnown, ref + " is being looked up"
 	case !failed && digest == objects.DigestUnknown:
-		return daemonset.ImagesNotKnown, ref + " has no digest yet, so each host follows its pull policy"
+		return reasons.NotKnown, ref + " has no digest yet, so each host follows its pull policy"
 	case !failed:
-		return daemonset.ImagesResolved, ref + " is " + digest
+		return reasons.Resolved, ref + " is " + digest
 	case f.Imported:
-		return daemonset.ImagesImported, ref + " is the imported image " + digest + ", because its lookup failed" + cause
+		return reasons.ImportedImage, ref + " is the imported image " + digest + ", because its lookup failed" + cause
 	case digest != objects.DigestUnknown:
-		return daemonset.ImagesFallback, ref + " falls back to " + digest + ", which may be outdated, because its lookup failed" + cause
+		return reasons.FallbackImage, ref + " falls back to " + digest + ", which may be outdated, because its lookup failed" + cause
 	case f.Fallback:
-		return daemonset.ImagesLocal, "hosts may run outdated local copies of " + ref + ", because its lookup failed" + cause
+		return reasons.LocalImages, "hosts may run outdated local copies of " + ref + ", because its lookup failed" + cause
 	case f.Unreachable:
-		return daemonset.ImagesUnreachable, "the registry of " + ref + " is unreachable" + cause
+		return reasons.RegistryUnreachable, "the registry of " + ref + " is unreachable" + cause
 	case isNotFound(f):
-		return daemonset.ImagesRefused, ref + " was not found in the registry: correct the image name or tag, push the image, or add a login if it is private"
+		return reasons.RegistryRefused, ref + " was not found in the registry: correct the image name or tag, push the image, or add a login if it is private"
 	}
-	return daemonset.ImagesRefused, "the registry rejected the lookup of " + ref + cause
+	return reasons.RegistryRefused, "the registry rejected the lookup of " + ref + cause
 }
 
 // isNotFound reports whether a failure has containerd's text for status 404.
@@ -78,7 +78,7 @@ func (s revisionImages) Condition() appsv1.DaemonSetCondition {
 		}
 	}
 	c.Message = strings.Join(messages, "; ")
-	if c.Reason == daemonset.ImagesResolved {
+	if c.Reason == reasons.Resolved {
 		c.Status = corev1.ConditionTrue
 	}
 	return c
@@ -91,7 +91,7 @@ func (s revisionImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time)
 	if c.Reason == "" {
 		return
 	}
-	if c.Reason == daemonset.ImagesFallback && status.DesiredNumberScheduled > 0 {
+	if c.Reason == reasons.FallbackImage && status.DesiredNumberScheduled > 0 {
 		status.UpdatedNumberScheduled = 0
 		for n := range status.Conditions {
 			if p := &status.Conditions[n]; p.Type == daemonset.ConditionProgressing && p.Reason == reasons.RolloutComplete {
@@ -118,10 +118,10 @@ func (s revisionImages) Explain(why *daemonset.Why, statuses []daemonset.Status)
 		}
 		why.Images = append(why.Images, image)
 	}
-	if r := &why.Rollout; s.Condition().Reason == daemonset.ImagesFallback && r.Desired > 0 {
+	if r := &why.Rollout; s.Condition().Reason == reasons.FallbackImage && r.Desired > 0 {
 		r.Updated = 0
-		if r.State == daemonset.RolloutComplete {
-			r.State, r.Message = daemonset.RolloutBlocked, "blocked: "+waitsForRegistry
+		if r.State == reasons.Complete {
+			r.State, r.Message = reasons.Blocked, "blocked: "+waitsForRegistry
 		}
 	}
 }
@@ -137,7 +137,7 @@ func (m *Manager) AddCondition(ds *appsv1.DaemonSet, revision string) {
 func (s revisionImages) addFindings(why *daemonset.Why, statuses []daemonset.Status) {
 	var found finding.Images
 	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
-		if reason, _ := s.describeTag(ref); reason == daemonset.ImagesRefused && isNotFound(s.failures[ref]) {
+		if reason, _ := s.describeTag(ref); reason == reasons.RegistryRefused && isNotFound(s.failures[ref]) {
 			found.NotFound = append(found.NotFound, ref)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 )
 
 // labelIdentity ties the stored Node of an ephemeral host to that host, and is never shown. Its value is ISSUED-KEY: when the host's
@@ -25,7 +26,7 @@ func hashKey(cert *x509.Certificate) string {
 // TieToHost records the certificate of an ephemeral host in the Node that is to be stored.
 func TieToHost(section *corev1.Node, cert *x509.Certificate) {
 	delete(section.Labels, labelIdentity)
-	if cert != nil && section.Labels[LabelEphemeral] == "true" {
+	if cert != nil && section.Labels[hostlabels.Ephemeral] == "true" {
 		section.Labels[labelIdentity] = fmt.Sprintf("%d-%s", pki.Issued(cert).Unix(), hashKey(cert))
 	}
 }

@@ -61,22 +61,16 @@ type Health interface {
 	Ready() corev1.NodeCondition
 }
 
-// Package hostlabels describes these labels.
-const (
-	LabelEphemeral   = hostlabels.Ephemeral
-	RestrictedPrefix = hostlabels.RestrictedPrefix
-)
-
 // IsTrustedLabel reports whether a compromised host cannot choose the value of a label on its Node.
 func IsTrustedLabel(key string) bool {
-	return strings.HasPrefix(key, RestrictedPrefix) || key == corev1.LabelHostname || key == LabelEphemeral
+	return strings.HasPrefix(key, hostlabels.RestrictedPrefix) || key == corev1.LabelHostname || key == hostlabels.Ephemeral
 }
 
 // RestrictedLabels returns the labels below RestrictedPrefix in the host's configuration.
 func (n *Node) RestrictedLabels() map[string]string {
 	labels := map[string]string{}
 	for k, v := range n.Report.Labels {
-		if strings.HasPrefix(k, RestrictedPrefix) {
+		if strings.HasPrefix(k, hostlabels.RestrictedPrefix) {
 			labels[k] = v
 		}
 	}
@@ -175,7 +169,7 @@ func (n *Node) Reference() corev1.ObjectReference {
 func (n *Node) standardLabels() map[string]string {
 	labels := hostlabels.Standard(n.Name, n.Report.Info.OperatingSystem, n.Report.Info.Architecture)
 	if n.Ephemeral {
-		labels[LabelEphemeral] = "true"
+		labels[hostlabels.Ephemeral] = "true"
 	}
 	return labels
 }
@@ -184,7 +178,7 @@ func (n *Node) standardLabels() map[string]string {
 func (n *Node) hostLabels() map[string]string {
 	labels := map[string]string{}
 	for k, v := range n.Report.Labels {
-		if !n.Guarded || !strings.HasPrefix(k, RestrictedPrefix) {
+		if !n.Guarded || !strings.HasPrefix(k, hostlabels.RestrictedPrefix) {
 			labels[k] = v
 		}
 	}
@@ -224,7 +218,7 @@ func (n *Node) allConditions() (list []corev1.NodeCondition) {
 	if ignored := n.ignoredLabels(); ignored != "" {
 		message := fmt.Sprintf("a host cannot set labels with the prefix %s on itself: run picket label node %s %s, or remove the labels from the "+
 			"host's picketd.yaml",
-			RestrictedPrefix, n.Name, ignored)
+			hostlabels.RestrictedPrefix, n.Name, ignored)
 		list = append(list, ProblemCondition(condition.LabelsIgnored.Type, reasons.RestrictedLabel, message, n.Report.Created.Time))
 	}
 	for _, c := range n.daemonConditions() {
@@ -249,7 +243,7 @@ func (n *Node) Compose() *corev1.Node {
 	conditions, written := n.allConditions(), n.userFields()
 	labels := map[string]string{}
 	maps.Copy(labels, written.Labels)
-	delete(labels, LabelEphemeral) // it may be stored for an earlier host of this name
+	delete(labels, hostlabels.Ephemeral) // it may be stored for an earlier host of this name
 	delete(labels, labelIdentity)
 	maps.Copy(labels, n.hostLabels())
 	taints := slices.Clone(n.Report.Taints)
@@ -325,13 +319,13 @@ func (n *Node) UserSection(written, shown *corev1.Node) (corev1.Node, error) {
 	return out, nil
 }
 
-// markEphemeral adds LabelEphemeral to the stored Node of an ephemeral host, so that the Node is forgotten with the host.
+// markEphemeral adds hostlabels.Ephemeral to the stored Node of an ephemeral host, so that the Node is forgotten with the host.
 func (n *Node) markEphemeral(section *corev1.Node) error {
-	if _, set := section.Labels[LabelEphemeral]; set {
-		return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("label %s comes from the host's certificate: join the host with a token from picket token create --ephemeral", LabelEphemeral))
+	if _, set := section.Labels[hostlabels.Ephemeral]; set {
+		return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("label %s comes from the host's certificate: join the host with a token from picket token create --ephemeral", hostlabels.Ephemeral))
 	}
 	if n.Ephemeral {
-		metav1.SetMetaDataLabel(&section.ObjectMeta, LabelEphemeral, "true")
+		metav1.SetMetaDataLabel(&section.ObjectMeta, hostlabels.Ephemeral, "true")
 	}
 	return nil
 }

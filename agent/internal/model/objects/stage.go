@@ -31,7 +31,7 @@ const (
 // Plan identifies the revision, the config and the waves of an update.
 type Plan [8]byte
 
-// NewPlan returns the plan of a revision. waves is the value of daemonset.AnnotationWaves, followed by the query of their check;
+// NewPlan returns the plan of a revision. waves is the value of protect.Waves, followed by the query of their check;
 // config is daemonset.View.Config.
 func NewPlan(ds types.UID, revision, config, waves string) Plan {
 	sum := sha256.Sum256([]byte(strings.Join([]string{string(ds), revision, config, waves}, "\x00")))

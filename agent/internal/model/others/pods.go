@@ -241,7 +241,7 @@ func (p *Pods) blueprintFor(d *daemonSet, v variant) *blueprint {
 	}
 	var err error
 	b := &blueprint{}
-	b.Blueprint, err = daemonset.NewOverrideBlueprint(d.object, d.revisions[i], int(v.override), manifest.DefaultPod, func(shared *corev1.Pod) {
+	b.Blueprint, err = daemonset.NewBlueprint(d.object, d.revisions[i], int(v.override), manifest.DefaultPod, func(shared *corev1.Pod) {
 		shared.Status.QOSClass, b.imageIDs = qos.ComputePodQOS(shared), pods.ImageIDs(shared, p.Tags)
 	})
 	if err != nil {

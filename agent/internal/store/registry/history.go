@@ -96,7 +96,7 @@ func (m *Manager) nextHistory(ds *appsv1.DaemonSet, stored []*appsv1.ControllerR
 		return next(withdrawCurrent(stored, *t))
 	}
 	m.progress.RefreshView(name, d)
-	judged := daemonset.JudgeInWaves(stored, d.Object, m.progress.DecisiveStatuses(d), d.Common.Stage)
+	judged := daemonset.Judge(stored, d.Object, m.progress.DecisiveStatuses(d), d.Common.Stage)
 	if isRestored(d.Object, stored) && !revisionmeta.WasAvailable(judged[len(judged)-1]) {
 		judged = stored // the failed update or an outage may have broken its pods
 	}

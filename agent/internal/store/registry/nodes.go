@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/agent/internal/network/podranges"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 )
 
 // WriteNode executes a client's write of a Node. The Node's host may be down: it applies the change when it returns.
@@ -92,7 +93,7 @@ func (m *Manager) clearNode(key string, w api.Write) error {
 	}
 	empty := &corev1.Node{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: manifest.KindNode},
-		ObjectMeta: metav1.ObjectMeta{Name: w.Name, Labels: map[string]string{nodes.LabelEphemeral: "true"}},
+		ObjectMeta: metav1.ObjectMeta{Name: w.Name, Labels: map[string]string{hostlabels.Ephemeral: "true"}},
 	}
 	nodes.TieToHost(empty, m.Fleet.Roster.Certificate(w.Name))
 	write, err := m.PrepareWrite(w.Author, empty)

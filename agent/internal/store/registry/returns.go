@@ -64,7 +64,7 @@ func (m *Manager) putOnTrial(d *specs.Entry, former *appsv1.ControllerRevision, 
 	current := history[last].DeepCopy()
 	current.CreationTimestamp = metav1.Time{} // a step back in time would count as an undo, which ignores the window
 	if revisionmeta.WasAvailable(current) {
-		delete(current.Annotations, daemonset.AnnotationOutcome)
+		delete(current.Annotations, revisionmeta.AnnotationOutcome)
 	}
 	history[last] = current
 }

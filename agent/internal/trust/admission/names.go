@@ -11,11 +11,11 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/spec/hostlabels"
 )
 
 // The newest certificate of a name wins and undoes a deletion, and restricted labels belong to the name. So whoever gets a certificate for
@@ -47,7 +47,7 @@ func (m *Manager) readName(name string, doors []door) nameState {
 	s.lost = member.Listed && !s.alive && min(time.Since(member.Since), time.Since(m.env.StartedAt)) >= lostAfter
 	if n := m.hosts.Nodes[name]; n != nil && n.Written != nil {
 		for label := range n.Written.Labels {
-			s.restricted = s.restricted || strings.HasPrefix(label, nodes.RestrictedPrefix)
+			s.restricted = s.restricted || strings.HasPrefix(label, hostlabels.RestrictedPrefix)
 		}
 	}
 	for _, d := range doors {
@@ -149,7 +149,7 @@ func (s nameState) refusalOfShared(g join.Grant) string {
 	case s.known && s.state == cluster.RosterDeleted:
 		return "a host with that name was deleted; " + fixNamed
 	case s.restricted:
-		return "its Node has labels with the prefix " + nodes.RestrictedPrefix + "; " + fixNamed
+		return "its Node has labels with the prefix " + hostlabels.RestrictedPrefix + "; " + fixNamed
 	case !s.known, s.cert != nil && ((g.Ephemeral && left) || (g.Reinstall && (left || s.lost))):
 		return ""
 	case g.Reinstall:

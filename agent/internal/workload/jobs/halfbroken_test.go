@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -26,7 +27,7 @@ func followAdvice(f *agenttest.JobFleet, broken *agenttest.FleetHost) {
 	door := f.Hosts[0]
 	f.Within(time.Minute, "the Job is blocked", func() bool {
 		state, _ := job.StateOf(door.TaskJob())
-		return state == job.JobBlocked && door.TaskReport().Command != ""
+		return state == reasons.Blocked && door.TaskReport().Command != ""
 	})
 	r := door.TaskReport()
 	if !strings.HasSuffix(r.Message, ": "+broken.Config.Node.Name) || !strings.HasPrefix(r.Command, `picket patch job/task -n default -p '{"spec":{"parallelism":2}}'`) {
@@ -88,7 +89,7 @@ func TestJobEndsIfAHostCannotSaveItsResult(t *testing.T) {
 		f.AwaitTask(broken)
 		defer broken.RejectStateWrites()()
 		f.ExitTask(broken, 0)
-		f.Within(130*time.Second, "the Job fails", func() bool { return door.TaskReport().State == job.JobFailed })
+		f.Within(130*time.Second, "the Job fails", func() bool { return door.TaskReport().State == reasons.Failed })
 		if r := door.TaskReport(); !strings.HasSuffix(r.Message, "host-02") {
 			t.Errorf("picket why shows %q", r.Message)
 		}

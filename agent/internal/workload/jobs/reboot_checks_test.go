@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -37,7 +38,7 @@ func expectFailedAfter(f *agenttest.JobFleet, requests string) {
 	f.T.Helper()
 	time.Sleep(5 * time.Minute)
 	expectReboots(f, requests)
-	if got := f.Hosts[2].TaskSummary(); !strings.HasPrefix(got, job.JobFailed) {
+	if got := f.Hosts[2].TaskSummary(); !strings.HasPrefix(got, reasons.Failed) {
 		f.T.Errorf("the Job is %s", got)
 	}
 }

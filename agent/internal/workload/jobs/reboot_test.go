@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -119,7 +120,7 @@ func TestRebootStopsForAHostThatDoesNotReturn(t *testing.T) {
 				powerOn(lost)
 				time.Sleep(time.Minute)
 				expectReboots(f, "1 0 0")
-				if got := plain.TaskSummary(); !strings.HasPrefix(got, job.JobFailed) {
+				if got := plain.TaskSummary(); !strings.HasPrefix(got, reasons.Failed) {
 					t.Errorf("the Job is %s", got)
 				}
 			})

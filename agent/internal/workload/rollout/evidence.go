@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/runtime"
@@ -58,7 +59,7 @@ func (m *Manager) Evidence(ctx context.Context, name types.NamespacedName, revis
 		e = m.evidenceOf(ctx, name, d, revision)
 		// The pod of a canary that has lost contact may look healthy, so the pod does not show that cause.
 		if isRestoring(d) && e.Revision == numberOf(d, specs.CurrentRevision(d.Revisions)) {
-			e.Cause = failure.Cause{Reason: failure.CutOff, Pod: e.Cause.Pod}
+			e.Cause = failure.Cause{Reason: reasons.CutOff, Pod: e.Cause.Pod}
 		}
 		return nil
 	})

@@ -169,7 +169,7 @@ func (m *Manager) ExecuteAction(ctx context.Context, name types.NamespacedName, 
 		return err
 	}
 	m.Log.Info(message, "reason", action.Reason, workload)
-	if action.Reason != daemonset.ReasonPrepare {
+	if action.Reason != reasons.Preparing {
 		m.Events.Record(about, action.EventType(), action.Reason, message)
 	}
 	return nil
@@ -191,7 +191,7 @@ func (m *Manager) stopAll(name types.NamespacedName, d *specs.Entry, now time.Ti
 	m.localPods.Pods.DiscardAll(name, m.RemovedReason)
 	for _, h := range m.localPods.Pods.ByOwner.Of(name) {
 		if err := m.localPods.Pods.StopInOrder(h.Pod.UID, nil, m.RemovedReason, now); err != nil {
-			m.Log.Error("cannot delete a pod", "daemonset", name, "reason", daemonset.ReasonDelete, "error", err)
+			m.Log.Error("cannot delete a pod", "daemonset", name, "reason", reasons.SuccessfulDelete, "error", err)
 			d.WakeUpBy(now.Add(core.Tick))
 		}
 	}

@@ -67,7 +67,7 @@ func (m *Manager) reviewRollback(name types.NamespacedName, d *specs.Entry, now 
 // mayReturn reports whether the DaemonSet has the first rollback of a user's change, which did not disconnect a host.
 func mayReturn(d *specs.Entry) bool {
 	f := d.Failure()
-	if f == nil || f.Reason == failure.CutOff || daemonset.Paused(d.Object) {
+	if f == nil || f.Reason == reasons.CutOff || daemonset.Paused(d.Object) {
 		return false
 	}
 	return f.RevisionHash == daemonset.RolledBackFrom(d.Object, d.Revisions) && !protect.HasReturned(d.Object.Annotations)

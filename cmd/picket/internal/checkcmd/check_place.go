@@ -146,7 +146,7 @@ func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
 	for _, w := range daemonset.HostsByWave(ds, t.nodes) {
 		p.Waves = append(p.Waves, checkedWave{Selector: w.Selector, Hosts: w.Hosts, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold})
 		if w.Doubt != "" && t.client != nil { // the single host of --node-labels leaves all other waves empty
-			field := field.NewPath("metadata", "annotations").Key(daemonset.AnnotationWaves).String()
+			field := field.NewPath("metadata", "annotations").Key(protect.Waves).String()
 			r.addFinding(file, finding{Severity: severityWarning, Object: p.Object, Field: field, Message: w.Doubt})
 		}
 	}

@@ -9,21 +9,22 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // HalfUpdated is a fleet of 5,000 hosts in the middle of an update: 300 pods crash, a rack is lost, and 200 hosts are not to run it.
 func HalfUpdated() *daemonset.Why {
 	web := SetOf("shop", "web", 4800, 2500, 4200, "WaitingForAvailability")
-	why := WhyOf(web, daemonset.RolloutProgressing, "2500 of 4800 pods are updated")
+	why := WhyOf(web, reasons.Progressing, "2500 of 4800 pods are updated")
 	for i := range 5000 {
-		h := daemonset.WhyHost{Host: fmt.Sprintf("host-%04d", i), Placed: true, Pod: fmt.Sprintf("web-%04d", i), Revision: 2, RevisionHash: "5d4f", Current: true, State: daemonset.HostAvailable}
+		h := daemonset.WhyHost{Host: fmt.Sprintf("host-%04d", i), Placed: true, Pod: fmt.Sprintf("web-%04d", i), Revision: 2, RevisionHash: "5d4f", Current: true, State: reasons.Available}
 		switch {
 		case i < 300:
-			h.State, h.Reason, h.Message = daemonset.HostNotReady, "CrashLoopBackOff", "pod "+h.Pod+" crashes"
+			h.State, h.Reason, h.Message = reasons.NotReady, "CrashLoopBackOff", "pod "+h.Pod+" crashes"
 		case i < 600:
-			h.State, h.Message = daemonset.HostSilent, "no word from it since noon"
+			h.State, h.Message = reasons.Silent, "no word from it since noon"
 		case i >= 4800:
-			h = daemonset.WhyHost{Host: h.Host, State: daemonset.HostNotPlaced, By: "taint dedicated=gpu:NoSchedule is not tolerated"}
+			h = daemonset.WhyHost{Host: h.Host, State: reasons.NotPlaced, By: "taint dedicated=gpu:NoSchedule is not tolerated"}
 		case i >= 2800:
 			h.Revision, h.RevisionHash, h.Current, h.Reason, h.Message = 1, "6b8c", false, "Before", fmt.Sprintf("waiting for host-%04d", i-1)
 		}

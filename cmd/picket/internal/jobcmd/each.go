@@ -28,11 +28,11 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/spec/poddefaults"
+	"github.com/picketd/picket/internal/spec/protect"
 )
 
 const (
@@ -221,7 +221,7 @@ func (o *eachOptions) newJob() *batchv1.Job {
 	return &batchv1.Job{
 		ObjectMeta: metav1.ObjectMeta{
 			Labels:      map[string]string{report.LabelManagedBy: report.ManagedByEach},
-			Annotations: map[string]string{job.AnnotationRunOn: job.RunOnEveryHost, daemonset.AnnotationOnFailure: job.OnFailureContinue},
+			Annotations: map[string]string{job.AnnotationRunOn: job.RunOnEveryHost, protect.OnFailure: job.OnFailureContinue},
 		},
 		Spec: batchv1.JobSpec{
 			Parallelism: &o.parallel, BackoffLimit: ptr.To[int32](0), Template: corev1.PodTemplateSpec{Spec: spec},

@@ -22,12 +22,12 @@ import (
 	"k8s.io/kubectl/pkg/util/completion"
 	"k8s.io/kubectl/pkg/util/templates"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/window"
 	"github.com/picketd/picket/internal/text/typo"
 )
@@ -220,7 +220,7 @@ func (c *rebootCommand) newJob() *batchv1.Job {
 		TypeMeta: metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"},
 		ObjectMeta: metav1.ObjectMeta{GenerateName: "reboot-", Namespace: c.namespace, Annotations: map[string]string{
 			job.AnnotationRunOn: job.RunOnEveryHost, job.AnnotationReboot: when,
-			daemonset.AnnotationDeadline: strconv.FormatInt(int64(c.timeout/time.Second), 10),
+			protect.Deadline: strconv.FormatInt(int64(c.timeout/time.Second), 10),
 		}},
 		Spec: batchv1.JobSpec{
 			Parallelism: &c.parallel, TTLSecondsAfterFinished: new(int32(rebootTTL / time.Second)),

@@ -76,7 +76,7 @@ func (c *rebootCommand) followJob(ctx context.Context, j *batchv1.Job) error {
 
 // isRebootComplete reports whether the Job has succeeded on all hosts that it was created for.
 func isRebootComplete(r *job.Report) bool {
-	return r.State == job.JobComplete && !slices.ContainsFunc(r.Hosts, func(h job.Host) bool { return h.State != job.Succeeded })
+	return r.State == reasons.Complete && !slices.ContainsFunc(r.Hosts, func(h job.Host) bool { return h.State != job.Succeeded })
 }
 
 // rebootFollower polls a Job until it has finished. It tolerates errors, because the host that it asks may be rebooting.
@@ -172,7 +172,7 @@ func (f *rebootFollower) printProgress(r *job.Report) {
 		}
 	}
 	obstacle := ""
-	if r.State == job.JobBlocked || r.State == job.JobHeld || r.State == job.JobSuspended {
+	if r.State == reasons.Blocked || r.State == reasons.Held || r.State == job.JobSuspended {
 		obstacle = r.Message
 	}
 	f.polls++
@@ -182,7 +182,7 @@ func (f *rebootFollower) printProgress(r *job.Report) {
 	if obstacle != "" && f.polls == 2 { // most obstacles last only a moment
 		f.printLine(obstacle)
 	}
-	if r.State == job.JobHeld || r.State == job.JobSuspended || r.Reason == reasons.OtherReboot || len(r.Waves) > 0 || job.OptionsOf(f.job).HasPod {
+	if r.State == reasons.Held || r.State == job.JobSuspended || r.Reason == reasons.OtherReboot || len(r.Waves) > 0 || job.OptionsOf(f.job).HasPod {
 		f.progressed = time.Now() // the deadline does not limit these
 	}
 }
@@ -244,10 +244,10 @@ func printRebootResult(out io.Writer, j *batchv1.Job, r *job.Report) {
 	for _, what := range slices.Sorted(maps.Keys(others)) {
 		fmt.Fprintf(out, "%s: %s\n", what, daemonset.Named(others[what]))
 	}
-	if r.State == job.JobFailed {
+	if r.State == reasons.Failed {
 		fmt.Fprintf(out, "The Job has failed, and no further host will reboot: %s.\n", r.Message)
 	}
-	if r.State == job.JobFailed || r.Counts.Missed > 0 {
+	if r.State == reasons.Failed || r.Counts.Missed > 0 {
 		cli.PrintWithCommand(out, "To see all hosts, and to remove the Job from picket status:", "picket why "+jobTarget(j)+"\n    picket delete "+jobTarget(j))
 	}
 }

@@ -57,7 +57,7 @@ func newRebootPlan(selected, all []corev1.Node, options job.Options, local strin
 	return p
 }
 
-var haltedReasons = []string{daemonset.BlockedByStuckHost, daemonset.BlockedByStuckWave, reasons.CheckFailed}
+var haltedReasons = []string{reasons.HostStuck, reasons.WaveStuck, reasons.CheckFailed}
 
 func (p *rebootPlan) addHalted(all []appsv1.DaemonSet) {
 	for i := range all {
@@ -71,7 +71,7 @@ func (p *rebootPlan) addHalted(all []appsv1.DaemonSet) {
 func (p *rebootPlan) addMisscheduled(ds *appsv1.DaemonSet, hosts []daemonset.WhyHost) {
 	for _, m := range hosts {
 		i, isSelected := p.indexOf(m.Host)
-		if !isSelected || m.State != daemonset.HostAvailable {
+		if !isSelected || m.State != reasons.Available {
 			continue
 		}
 		why := fmt.Sprintf("%s/%s would not start again, because %s; remove the taint, or run: picket delete pod %s%s",

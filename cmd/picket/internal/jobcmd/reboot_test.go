@@ -87,11 +87,11 @@ func TestRebootPlanHasThePodsThatATaintWouldEnd(t *testing.T) {
 		nodes, when, state, want string
 		refuses                  bool
 	}{
-		{"a, b", job.RebootAlways, daemonset.HostAvailable, "cannot reboot: " + remedy, true},
-		{"a, b need=Yes", job.RebootIfRequired, daemonset.HostAvailable, "cannot reboot: " + remedy, true},
-		{"a need=Yes, b", job.RebootIfRequired, daemonset.HostAvailable, "b fails the Job if it requires a reboot in its turn: " + remedy, false},
-		{"a, b", job.RebootAlways, daemonset.HostNotReady, "2 hosts will reboot", false},
-		{"a, b unselected", job.RebootAlways, daemonset.HostAvailable, "1 host will reboot", false},
+		{"a, b", job.RebootAlways, reasons.Available, "cannot reboot: " + remedy, true},
+		{"a, b need=Yes", job.RebootIfRequired, reasons.Available, "cannot reboot: " + remedy, true},
+		{"a need=Yes, b", job.RebootIfRequired, reasons.Available, "b fails the Job if it requires a reboot in its turn: " + remedy, false},
+		{"a, b", job.RebootAlways, reasons.NotReady, "2 hosts will reboot", false},
+		{"a, b unselected", job.RebootAlways, reasons.Available, "1 host will reboot", false},
 	} {
 		selected, all := rebootNodes(c.nodes)
 		plan := newRebootPlan(selected, all, job.Options{Reboot: c.when, Parallelism: 1}, "")
@@ -111,7 +111,7 @@ func TestRebootPlanWarnsOfAHaltedUpdate(t *testing.T) {
 		ds.Status.Conditions = []appsv1.DaemonSetCondition{{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: reason}}
 		return ds
 	}
-	plan.addHalted([]appsv1.DaemonSet{blocked("held", daemonset.BlockedByWave), blocked("web", daemonset.BlockedByStuckHost)})
+	plan.addHalted([]appsv1.DaemonSet{blocked("held", reasons.WaveHeld), blocked("web", reasons.HostStuck)})
 	if notes := strings.Join(plan.notes(), "\n"); !strings.Contains(notes, "the update of default/web is halted") {
 		t.Error(notes)
 	}
@@ -148,7 +148,7 @@ func followSteps(ctx context.Context, steps ...any) (string, error) {
 func TestRebootFollowsAcrossTheRebootOfItsDoor(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
 		down := &job.Report{Hosts: []job.Host{{Node: "a", State: job.Rebooting, Message: "the host is rebooting"}, {Node: "b", State: job.Waiting}}}
-		failed := &job.Report{State: job.JobFailed, Message: "b did not return", Finished: &metav1.Time{}, Hosts: []job.Host{
+		failed := &job.Report{State: reasons.Failed, Message: "b did not return", Finished: &metav1.Time{}, Hosts: []job.Host{
 			{Node: "a", State: job.Succeeded},
 			{Node: "b", State: job.Interrupted, Message: "no return"},
 			{Node: "c", State: job.Missed, Message: "too late"},
@@ -175,7 +175,7 @@ The Job has failed, and no further host will reboot: b did not return.
 
 func TestResultOfACompleteReboot(t *testing.T) {
 	complete := func(state job.State, reason string) *job.Report {
-		r := &job.Report{State: job.JobComplete, Reason: job.ReasonCompleted, Finished: &metav1.Time{}, Hosts: []job.Host{{Node: "a", State: state, Reason: reason}}}
+		r := &job.Report{State: reasons.Complete, Reason: job.ReasonCompleted, Finished: &metav1.Time{}, Hosts: []job.Host{{Node: "a", State: state, Reason: reason}}}
 		if state == job.Missed {
 			r.Reason, r.Counts.Missed = reasons.HostsMissed, 1
 		}

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -27,7 +28,7 @@ func (c *rebootCommand) previousJob(ctx context.Context) (*batchv1.Job, error) {
 	case err != nil:
 		return nil, err
 	default:
-		if state, _ := job.StateOf(own); state == job.JobFailed {
+		if state, _ := job.StateOf(own); state == reasons.Failed {
 			return own, nil
 		}
 	}
@@ -42,9 +43,9 @@ func (c *rebootCommand) runUnattended(ctx context.Context) error {
 	case last == nil:
 	default:
 		switch state, why := job.StateOf(last); state {
-		case job.JobFailed:
+		case reasons.Failed:
 			return fmt.Errorf("nothing was rebooted, because job/%s has failed: %s. Find the cause, and then run: picket delete %s", last.Name, why.Message, jobTarget(last))
-		case job.JobComplete:
+		case reasons.Complete:
 		default:
 			_, err := fmt.Fprintf(c.text, "job/%s has not finished, so no second reboot was started.\n", last.Name)
 			return err

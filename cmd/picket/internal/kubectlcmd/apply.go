@@ -33,6 +33,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -260,7 +261,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 // set or an anomaly holds it.
 func rolloutDetails(pods report.Pods, why *daemonset.Why, s *shown) (lines string) {
 	awaitsDecision := why.Failure == nil && why.Rollout.Command != "" && report.IsHeldByAnomaly(why)
-	if why.Rollout.State == daemonset.RolloutNoHosts || awaitsDecision {
+	if why.Rollout.State == reasons.NoHosts || awaitsDecision {
 		return "\n    " + why.Rollout.Command
 	}
 	for _, line := range s.newCauses(pods, why, report.HasDiagnosis) {

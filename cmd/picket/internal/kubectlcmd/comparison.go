@@ -7,6 +7,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // anomalyKey records in shown that the comparison with an anomaly that can hold was printed.
@@ -54,7 +55,7 @@ func (p *comparisonPrinter) hasSoakEnded(why *daemonset.Why) bool {
 		return true // a brief answer omits the hosts that are up to date
 	}
 	now := why.Hosts[i]
-	return now.Pod == before.Pod && now.State == daemonset.HostAvailable && !now.Compared
+	return now.Pod == before.Pod && now.State == reasons.Available && !now.Compared
 }
 
 // show also lists the hosts whose soak was too short for a result, as not compared.
@@ -68,4 +69,4 @@ func (p *comparisonPrinter) show(why *daemonset.Why) []report.Comparison {
 
 func canHold(c report.Comparison) bool { return len(c.HoldingFindings()) > 0 }
 
-func isSoaking(h daemonset.WhyHost) bool { return h.Compared && h.State == daemonset.HostAvailable }
+func isSoaking(h daemonset.WhyHost) bool { return h.Compared && h.State == reasons.Available }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestAWaitShowsTheComparisonOnce(t *testing.T) {
-	passed := daemonset.WhyHost{Host: "host-01", Pod: "new", State: daemonset.HostAvailable, Current: true}
+	passed := daemonset.WhyHost{Host: "host-01", Pod: "new", State: reasons.Available, Current: true}
 	soaking, restored := passed, passed
 	soaking.Compared, restored.Pod = true, "old"
 	anomalous := soaking

@@ -165,7 +165,7 @@ func (v *progressViewer) limitFirstStart(ds *appsv1.DaemonSet, ended bool) {
 // is not done.
 func heldMessage(ds *appsv1.DaemonSet) string {
 	reason, message := report.BlockedReason(ds)
-	if (reason != daemonset.BlockedByWave && reason != reasons.WindowClosed) || report.ConditionOf(ds, daemonset.ConditionImages).Reason == daemonset.ImagesFallback {
+	if (reason != reasons.WaveHeld && reason != reasons.WindowClosed) || report.ConditionOf(ds, daemonset.ConditionImages).Reason == reasons.FallbackImage {
 		return ""
 	}
 	s := ds.Status
@@ -232,7 +232,7 @@ func (v *progressViewer) refreshLoop(name types.NamespacedName) {
 // printCauses prints the errors of the pods, and the lookups that hold the update back.
 func (v *progressViewer) printCauses(why *daemonset.Why) {
 	for _, image := range why.Images {
-		blocks := image.Reason == daemonset.ImagesRefused || image.Reason == daemonset.ImagesFallback
+		blocks := image.Reason == reasons.RegistryRefused || image.Reason == reasons.FallbackImage
 		if !blocks {
 			continue
 		}
@@ -269,7 +269,7 @@ func (p *progressPrinter) printOnceFor(key, text string) {
 // about a rollback, which the error of the wait reports.
 func (p *progressPrinter) printSummary(why *daemonset.Why) {
 	state := why.Rollout.State
-	if state == reasons.RolledBack || (state == daemonset.RolloutComplete && !p.began) {
+	if state == reasons.RolledBack || (state == reasons.Complete && !p.began) {
 		return
 	}
 	p.began = true
@@ -329,7 +329,7 @@ func progressState(h daemonset.WhyHost) string {
 	switch {
 	case report.HasProblem(h):
 		return report.ReasonOf(h)
-	case h.State == daemonset.HostAvailable && h.Current:
+	case h.State == reasons.Available && h.Current:
 		return upToDate
 	}
 	return "on its way"
@@ -337,8 +337,8 @@ func progressState(h daemonset.WhyHost) string {
 
 // printRolloutState prints a message when the rollout is blocked or paused, or when a wave is soaking.
 func (p *progressPrinter) printRolloutState(r daemonset.WhyRollout, waves []daemonset.WhyWave) {
-	soaks := slices.ContainsFunc(waves, func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveSoaking })
-	waits := slices.Contains([]string{daemonset.RolloutBlocked, daemonset.RolloutPaused, reasons.Delayed}, r.State)
+	soaks := slices.ContainsFunc(waves, func(w daemonset.WhyWave) bool { return w.State == reasons.Soaking })
+	waits := slices.Contains([]string{reasons.Blocked, reasons.Paused, reasons.Delayed}, r.State)
 	if !soaks && !waits {
 		return
 	}

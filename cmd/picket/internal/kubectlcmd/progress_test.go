@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // Every host is told of once when it gets there, and once for each trouble.
@@ -20,14 +21,14 @@ func TestProgress(t *testing.T) {
 	var out strings.Builder
 	p := progressPrinter{out: &out, printed: map[string]string{}, shown: &shown{}}
 	old := func(name string) daemonset.WhyHost {
-		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-old-" + name, State: daemonset.HostAvailable, Reason: "Before"}
+		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-old-" + name, State: reasons.Available, Reason: "Before"}
 	}
 	current := func(name string) daemonset.WhyHost {
-		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: daemonset.HostAvailable, Current: true}
+		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: reasons.Available, Current: true}
 	}
-	slow := daemonset.WhyHost{Host: "c", Placed: true, Pod: "web-c", State: daemonset.HostNotReady, Reason: "ContainerCreating", Message: "it is slow"}
-	elsewhere := daemonset.WhyHost{Host: "d", State: daemonset.HostNotPlaced}
-	halted := daemonset.WhyRollout{State: daemonset.RolloutBlocked, Message: "blocked", Command: "picket rollout undo ds/web", Desired: 3}
+	slow := daemonset.WhyHost{Host: "c", Placed: true, Pod: "web-c", State: reasons.NotReady, Reason: "ContainerCreating", Message: "it is slow"}
+	elsewhere := daemonset.WhyHost{Host: "d", State: reasons.NotPlaced}
+	halted := daemonset.WhyRollout{State: reasons.Blocked, Message: "blocked", Command: "picket rollout undo ds/web", Desired: 3}
 	for _, look := range []struct {
 		rollout daemonset.WhyRollout
 		hosts   []daemonset.WhyHost
@@ -54,8 +55,8 @@ func TestProgress(t *testing.T) {
 func TestProgressOfAWave(t *testing.T) {
 	var out strings.Builder
 	p := progressPrinter{out: &out, printed: map[string]string{}, shown: &shown{}}
-	why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: daemonset.RolloutProgressing, Message: "wave 1 ends at noon"}}
-	for _, look := range []struct{ state, want string }{{daemonset.WaveOpen, ""}, {daemonset.WaveSoaking, "wave 1 ends at noon\n"}, {daemonset.WaveSoaking, ""}} {
+	why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: reasons.Progressing, Message: "wave 1 ends at noon"}}
+	for _, look := range []struct{ state, want string }{{daemonset.WaveOpen, ""}, {reasons.Soaking, "wave 1 ends at noon\n"}, {reasons.Soaking, ""}} {
 		why.Waves = []daemonset.WhyWave{{State: look.state}}
 		out.Reset()
 		if p.printChanges(why); out.String() != look.want {
@@ -77,9 +78,9 @@ func TestProgressBesideKubectl(t *testing.T) {
 		if name.String() != "default/web" {
 			t.Errorf("asked for %s", name)
 		}
-		host := daemonset.WhyHost{Host: "host-01", Pod: "web-x", Placed: true, State: daemonset.HostUpdating}
+		host := daemonset.WhyHost{Host: "host-01", Pod: "web-x", Placed: true, State: reasons.Updating}
 		if available.Load() {
-			host.State, host.Current = daemonset.HostAvailable, true
+			host.State, host.Current = reasons.Available, true
 		}
 		looked <- struct{}{}
 		return &daemonset.Why{Rollout: daemonset.WhyRollout{Desired: 1}, Hosts: []daemonset.WhyHost{host}}, nil
@@ -119,11 +120,11 @@ func TestProgressOfALargeFleet(t *testing.T) {
 	p := progressPrinter{out: &out, printed: map[string]string{}, shown: &shown{}}
 	why := clitest.HalfUpdated()
 	for i := range 300 {
-		why.Hosts[i].State, why.Hosts[i].Reason = daemonset.HostAvailable, ""
+		why.Hosts[i].State, why.Hosts[i].Reason = reasons.Available, ""
 	}
 	p.printChanges(why)
 	for i := range 300 {
-		why.Hosts[i].State, why.Hosts[i].Reason = daemonset.HostNotReady, "ContainerCreating"
+		why.Hosts[i].State, why.Hosts[i].Reason = reasons.NotReady, "ContainerCreating"
 		why.Hosts[i].Message = "the pod is slow"
 	}
 	for i := range 40 {

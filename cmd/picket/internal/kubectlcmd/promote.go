@@ -23,6 +23,8 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/sys/chans"
 )
@@ -49,8 +51,8 @@ func NewPromoteCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 		Long: templates.LongDesc(`
 			Continue the rollout of a DaemonSet, or a Job, with its next wave. Only admins can promote a Job.
 
-			The annotation ` + daemonset.AnnotationWaves + ` divides the hosts into waves: groups that are updated one after another.
-			This command ends the current wave, regardless of ` + daemonset.AnnotationWaveSoak + `. The next wave starts as soon as no
+			The annotation ` + protect.Waves + ` divides the hosts into waves: groups that are updated one after another.
+			This command ends the current wave, regardless of ` + protect.WaveSoak + `. The next wave starts as soon as no
 			host is updating. Hosts of the current wave that were not updated yet move to the last wave.
 
 			If a host of the current wave or of an earlier wave is failing or unreachable, the command prints a warning. In a terminal,
@@ -166,7 +168,7 @@ func (p *promotion) fetchState(ctx context.Context) (waveState, error) {
 			return waveState{}, err
 		}
 		return waveState{
-			warning: details(jobPromotionWarning(r), cli.TypeJob), generation: r.Generation, inLastWave: inLastWave(r.Waves) && r.State != job.JobFailed,
+			warning: details(jobPromotionWarning(r), cli.TypeJob), generation: r.Generation, inLastWave: inLastWave(r.Waves) && r.State != reasons.Failed,
 		}, nil
 	}
 	why, err := cli.FetchWhy(ctx, p.factory, p.name)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // onePod answers for a pod and its log, as the pod's own host does.
@@ -51,7 +52,7 @@ func TestWaitFindsACauseWithoutAChange(t *testing.T) {
 				v := &progressViewer{forLog: true, pods: onePod{status: corev1.PodStatus{Phase: corev1.PodPending, Message: cause}}}
 				v.out = writerFunc(func(text string) { printed.Add(int32(strings.Count(text, cause))) })
 				v.fetchWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-					h := daemonset.WhyHost{Host: "a", Pod: "p", Placed: true, Current: true, State: daemonset.HostNotReady, Reason: "ContainerCreating"}
+					h := daemonset.WhyHost{Host: "a", Pod: "p", Placed: true, Current: true, State: reasons.NotReady, Reason: "ContainerCreating"}
 					if time.Now().After(known) {
 						h.Reason = "Other"
 					}
@@ -93,7 +94,7 @@ func TestACrashLoopIsOneCause(t *testing.T) {
 	} {
 		c := corev1.ContainerStatus{Name: "main", RestartCount: int32(restarts), State: step.state, LastTerminationState: exit(2)}
 		pods := onePod{status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{c}}, log: step.log}
-		h := daemonset.WhyHost{Host: "a", Pod: "p", Current: true, State: daemonset.HostNotReady, Reason: step.reason, Message: step.reason}
+		h := daemonset.WhyHost{Host: "a", Pod: "p", Current: true, State: reasons.NotReady, Reason: step.reason, Message: step.reason}
 		got := strings.Join(s.newCauses(pods, &daemonset.Why{Hosts: []daemonset.WhyHost{h}}, report.HasDiagnosis), "\n")
 		if (got == "") != (step.want == "") || !strings.Contains(got, step.want) {
 			t.Errorf("step %d prints %q, want %q", restarts, got, step.want)

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // startDoor serves a fleet that has applied a manifest. Host a has the label role=web from its configuration, and b has it from kubectl.
@@ -144,7 +145,7 @@ func TestAPlanKnowsThePodsOnTaintedHosts(t *testing.T) {
 		ds.Status.NumberMisscheduled = 1
 		door.Cache.Set(resource, ds)
 		door.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-			return &daemonset.Why{Hosts: []daemonset.WhyHost{{Host: "c", Pod: "web-c", State: daemonset.HostAvailable}}}, nil
+			return &daemonset.Why{Hosts: []daemonset.WhyHost{{Host: "c", Pod: "web-c", State: reasons.Available}}}, nil
 		}
 		p, err := runPlan(t, door, "picket:admins", sent{
 			"before": []sent{{"content": []byte(web)}}, "after": []sent{{"content": []byte(c.after)}}, "hosts": json.RawMessage("[" + c.hosts + "]"),

@@ -8,9 +8,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 func TestWhyOfALargeFleet(t *testing.T) {
@@ -46,7 +46,7 @@ func TestStatusOfManyDaemonSets(t *testing.T) {
 		in.DaemonSets = append(in.DaemonSets, report.DaemonSet{DaemonSet: clitest.SetOf("default", fmt.Sprintf("agent-%02d", i), 1, 1, 1, "RolloutComplete")})
 	}
 	web := clitest.SetOf("shop", "web", 1, 0, 1, "")
-	in.DaemonSets = append(in.DaemonSets, report.DaemonSet{DaemonSet: web, Why: clitest.WhyOf(web, daemonset.RolloutPaused, "paused")})
+	in.DaemonSets = append(in.DaemonSets, report.DaemonSet{DaemonSet: web, Why: clitest.WhyOf(web, reasons.Paused, "paused")})
 	s := report.Build(in)
 	var out strings.Builder
 	if err := printStatus(s, &out); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 func TestStatusOfDoors(t *testing.T) {
@@ -59,10 +60,10 @@ func TestStatusOnAPlainHost(t *testing.T) {
 		n := clitest.NodeOf(name, corev1.ConditionTrue, "PicketReady", "")
 		n.Annotations = map[string]string{pki.AnnotationDoor: strconv.FormatBool(name == "b")}
 		nodes = append(nodes, n)
-		pods = append(pods, daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: daemonset.HostNotReady, Reason: "CrashLoopBackOff"})
+		pods = append(pods, daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: reasons.NotReady, Reason: "CrashLoopBackOff"})
 	}
 	web := clitest.SetOf("default", "web", 3, 3, 0, "WaitingForAvailability")
-	sets := []report.DaemonSet{{DaemonSet: web, Why: clitest.WhyOf(web, daemonset.RolloutProgressing, "", pods...)}}
+	sets := []report.DaemonSet{{DaemonSet: web, Why: clitest.WhyOf(web, reasons.Progressing, "", pods...)}}
 	for host, want := range map[string]string{
 		"":  "picket logs web-a --previous\n\nTroubleshooting", // an earlier release
 		"b": "picket logs web-a --previous\n\nTroubleshooting",

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // relabeledHosts returns n available hosts, of which the first have changed labels. Every second host has an override.
@@ -18,7 +19,7 @@ func relabeledHosts(n, changed int) []daemonset.WhyHost {
 	hosts := make([]daemonset.WhyHost, n)
 	for i := range hosts {
 		hosts[i] = daemonset.WhyHost{
-			Host: fmt.Sprint("h", i), Pod: fmt.Sprint("p", i), Placed: true, Current: true, State: daemonset.HostAvailable, LabelsChanged: i < changed,
+			Host: fmt.Sprint("h", i), Pod: fmt.Sprint("p", i), Placed: true, Current: true, State: reasons.Available, LabelsChanged: i < changed,
 		}
 		if i%2 == 0 {
 			hosts[i].Override, hosts[i].OverrideName = 1, "role=db"
@@ -41,8 +42,8 @@ func TestStatusOfChangedLabels(t *testing.T) {
 		ds := clitest.SetOf("ops", "web", 9, 9, 9, "RolloutComplete")
 		ds.Spec.UpdateStrategy.Type = c.strategy
 		hosts := relabeledHosts(9, c.changed)
-		hosts[8].LabelsChanged, hosts[8].State = true, daemonset.HostTerminating
-		s, out := statusOf(nil, ds, clitest.WhyOf(ds, daemonset.RolloutComplete, "", hosts...)), &strings.Builder{}
+		hosts[8].LabelsChanged, hosts[8].State = true, reasons.Terminating
+		s, out := statusOf(nil, ds, clitest.WhyOf(ds, reasons.Complete, "", hosts...)), &strings.Builder{}
 		if err := printStatus(s, out); err != nil || !s.OK || len(s.LabelsChanged[0].Pods) != c.changed || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%d changed: %v, want %q in\n%s", c.changed, err, c.want, out)
 		}

@@ -6,16 +6,17 @@ import (
 
 	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 func TestStatusNotesAPodOnATaintedHost(t *testing.T) {
 	const by = "taint full:NoSchedule is not tolerated"
 	ds := clitest.SetOf("ops", "web", 1, 1, 1, "RolloutComplete")
-	s := statusOf(nil, ds, clitest.WhyOf(ds, daemonset.RolloutComplete, "",
-		daemonset.WhyHost{Host: "a", Pod: "web-a", Placed: true, Current: true, State: daemonset.HostAvailable},
-		daemonset.WhyHost{Host: "b", Pod: "web-b", Revision: 1, By: by, State: daemonset.HostAvailable},
-		daemonset.WhyHost{Host: "c", Pod: "web-c", Revision: 1, State: daemonset.HostTerminating},
-		daemonset.WhyHost{Host: "d", By: by, State: daemonset.HostNotPlaced},
+	s := statusOf(nil, ds, clitest.WhyOf(ds, reasons.Complete, "",
+		daemonset.WhyHost{Host: "a", Pod: "web-a", Placed: true, Current: true, State: reasons.Available},
+		daemonset.WhyHost{Host: "b", Pod: "web-b", Revision: 1, By: by, State: reasons.Available},
+		daemonset.WhyHost{Host: "c", Pod: "web-c", Revision: 1, State: reasons.Terminating},
+		daemonset.WhyHost{Host: "d", By: by, State: reasons.NotPlaced},
 	))
 	want := "ops/web: the pod on b still runs revision 1. It gets no updates and would not start again, because " + by +
 		"\n    picket delete pod web-b -n ops  # or remove the taint, or tolerate it\n"

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/datacmd"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // maxProblems is how many problems fit on a screen.
@@ -142,7 +143,7 @@ func visibleDaemonSets(all []report.DaemonSetLine) []report.DaemonSetLine {
 	if len(all) <= maxDaemonSets {
 		return all
 	}
-	complete := func(d report.DaemonSetLine) bool { return d.Rollout == daemonset.RolloutComplete }
+	complete := func(d report.DaemonSetLine) bool { return d.Rollout == reasons.Complete }
 	unfinished := slices.DeleteFunc(slices.Clone(all), complete)
 	finished := slices.DeleteFunc(slices.Clone(all), func(d report.DaemonSetLine) bool { return !complete(d) })
 	return append(unfinished, finished...)[:maxDaemonSets]

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // statusOf returns the health report of a fleet with one daemon set.
@@ -27,7 +28,7 @@ func statusOf(nodes []corev1.Node, ds *appsv1.DaemonSet, why *daemonset.Why) *re
 func TestStatusProblems(t *testing.T) {
 	host := func(name, state, reason string) daemonset.WhyHost {
 		h := daemonset.WhyHost{Host: name, Placed: true, State: state, Reason: reason, Message: "because of " + reason}
-		if state != daemonset.HostNoPod {
+		if state != reasons.NoPod {
 			h.Pod = "web-" + name
 		}
 		return h
@@ -139,7 +140,7 @@ Troubleshooting guide: ` + troubleshootingURL + "\n"
 // The last pod becomes available between the two requests for a daemon set: its line is that of one moment.
 func TestStatusIsOfOneMoment(t *testing.T) {
 	before, after := clitest.SetOf("default", "web", 3, 3, 2, "WaitingForAvailability"), clitest.SetOf("default", "web", 3, 3, 3, "RolloutComplete")
-	s := statusOf(nil, before, clitest.WhyOf(after, daemonset.RolloutComplete, "complete"))
+	s := statusOf(nil, before, clitest.WhyOf(after, reasons.Complete, "complete"))
 	if got := fmt.Sprintf("%v %+v", s.OK, s.DaemonSets); got != "true [{Namespace:default Name:web Desired:3 Updated:3 Available:3 Rollout:Complete HostsAway: Progress: Message: Command:}]" {
 		t.Errorf("%s", got)
 	}
@@ -220,10 +221,10 @@ func TestStatusIsBounded(t *testing.T) {
 	for i := range hosts {
 		name := fmt.Sprintf("host-%04d", i)
 		nodes = append(nodes, clitest.NodeOf(name, corev1.ConditionFalse, "ContainerdUnreachable", "containerd does not answer"))
-		words = append(words, daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: daemonset.HostNotReady, Reason: fmt.Sprintf("Reason%d", i%40)})
+		words = append(words, daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: reasons.NotReady, Reason: fmt.Sprintf("Reason%d", i%40)})
 	}
 	web := clitest.SetOf("default", "web", hosts, hosts, 0, "WaitingForAvailability")
-	s := statusOf(nodes, web, clitest.WhyOf(web, daemonset.RolloutProgressing, "", words...))
+	s := statusOf(nodes, web, clitest.WhyOf(web, reasons.Progressing, "", words...))
 	var out strings.Builder
 	if err := printStatus(s, &out); err != nil {
 		t.Fatal(err)
@@ -269,7 +270,7 @@ func TestStatusOfAnImageAtRisk(t *testing.T) {
 
 func TestAHealthyUpdateIsProgress(t *testing.T) {
 	ds := clitest.SetOf("default", "web", 3, 1, 3, "Updating")
-	s := statusOf(nil, ds, clitest.WhyOf(ds, daemonset.RolloutProgressing, "wave 1 soaks"))
+	s := statusOf(nil, ds, clitest.WhyOf(ds, reasons.Progressing, "wave 1 soaks"))
 	var out strings.Builder
 	printStatus(s, &out)
 	if s.OK || !strings.Contains(out.String(), "In progress:\ndefault/web: wave 1 soaks\n") || strings.Contains(out.String(), "Problems") {

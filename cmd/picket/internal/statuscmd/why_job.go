@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // explainJob prints the state of a Job on all its hosts, or on one host.
@@ -59,7 +60,7 @@ func (p jobPrinter) print(eachHost bool) error {
 	}
 	fmt.Fprintln(p.out)
 	command := "picket why job/" + p.Name + report.NamespaceFlag(p.Namespace)
-	if len(p.Waves) > 0 && p.State != job.JobComplete {
+	if len(p.Waves) > 0 && p.State != reasons.Complete {
 		if err := printWaveTable(p.Waves, "FINISHED\tSUCCEEDED", command, p.out); err != nil {
 			return err
 		}

@@ -33,7 +33,7 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	if len(why.Settings) > 0 {
 		text += "Protected: " + protect.Describe(why.Settings) + "\n"
 	}
-	if why.Window.Message != "" && why.Rollout.State != daemonset.RolloutWindow {
+	if why.Window.Message != "" && why.Rollout.State != reasons.WaitingForWindow {
 		text += "Window: " + why.Window.Message + "\n"
 	}
 	if c := why.Check; c != nil {
@@ -72,7 +72,7 @@ func describeImage(i daemonset.WhyImage) string {
 
 // lacksRegistry reports whether a lookup has failed as it always does in a fleet without a registry. That is rarely why a pod fails.
 func lacksRegistry(i daemonset.WhyImage) bool {
-	return slices.Contains([]string{daemonset.ImagesImported, daemonset.ImagesLocal, daemonset.ImagesUnreachable}, i.Reason)
+	return slices.Contains([]string{reasons.ImportedImage, reasons.LocalImages, reasons.RegistryUnreachable}, i.Reason)
 }
 
 // printFailedLookups prints the images that printWhy has left out.
@@ -108,7 +108,7 @@ func printGuessNote(why *daemonset.Why, out io.Writer) {
 
 // stateCell returns the state of a host in the words of picket status. JSON keeps the released value.
 func stateCell(h daemonset.WhyHost) string {
-	if h.State == daemonset.HostSilent {
+	if h.State == reasons.Silent {
 		return "Unreachable"
 	}
 	return h.State
@@ -177,7 +177,7 @@ func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
 func printWaves(why *daemonset.Why, out io.Writer) error {
 	r := why.Rollout
 	restored := r.State == reasons.RolledBack && r.Updated == r.Desired // done waves would suggest that the failed revision has passed them
-	if len(why.Waves) == 0 || restored || r.State == daemonset.RolloutComplete || r.State == daemonset.RolloutNoHosts {
+	if len(why.Waves) == 0 || restored || r.State == reasons.Complete || r.State == reasons.NoHosts {
 		return nil
 	}
 	return printWaveTable(why.Waves, "UPDATED\tAVAILABLE", "picket why ds/"+why.Name+report.NamespaceFlag(why.Namespace), out)
