@@ -30,7 +30,7 @@ linters:
           list-mode: lax
           files: ["**/internal/sys/**.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "!$test"]
           deny: *picket
-          allow: [&text github.com/picketd/picket/internal/text/, &sys github.com/picketd/picket/internal/sys/, &pki github.com/picketd/picket/cluster/pki$, &reasons github.com/picketd/picket/internal/protocol/reasons$]
+          allow: [&text github.com/picketd/picket/internal/text/, &sys github.com/picketd/picket/internal/sys/, &pki github.com/picketd/picket/internal/pki$, &reasons github.com/picketd/picket/internal/protocol/reasons$]
         spec:
           list-mode: lax
           files: ["**/internal/spec/**.go", "**/internal/{fleetinfo,prune}/*.go", "**/agent/fleetlevel/*.go", "!$test"]

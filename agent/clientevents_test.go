@@ -18,7 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	ownevents "github.com/picketd/picket/agent/internal/model/events"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 

@@ -30,7 +30,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )

@@ -22,7 +22,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/net/ipv4"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 

@@ -19,7 +19,7 @@ import (
 
 	"github.com/picketd/picket/cluster/internal/merkle"
 	"github.com/picketd/picket/cluster/internal/wire"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // rogue is a member of the fleet with a certificate of its own, of a plain host if nothing else is said, whose agent does what it

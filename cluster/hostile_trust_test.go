@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/wire"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // A deleted host is refused everywhere, with all it has, until it is admitted or comes with a new certificate.

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/picketd/picket/cluster/internal/gossip"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // maxPingedSeeds bounds the hosts that FleetAnswers pings.

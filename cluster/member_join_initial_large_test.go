@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // certified returns hosts with certificates of a new authority. The first five are doors.

@@ -18,7 +18,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/picketd/picket/cluster/clustertest"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // peerDialTimeout bounds connecting to another host.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/instant"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster/internal/wire"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // RosterState is the state of a host in the fleet. Of two notices with the same entry the one with the higher state wins.

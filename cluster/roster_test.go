@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/picketd/picket/cluster/internal/gossip"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 

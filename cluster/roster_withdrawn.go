@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // Only a host's newest certificate is valid. Once the roster has a notice that the host signed with a newer certificate, older certificates

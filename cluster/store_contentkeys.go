@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/picketd/picket/cluster/internal/wire"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // contentKeys encrypt the contents of private objects on disk. The first key encrypts, and all keys decrypt. Without keys, contents are

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // Authenticator signs for this host and verifies signatures of others.

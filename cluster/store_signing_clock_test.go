@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // To a host with an old clock, the certificates of joined hosts are from the future. It verifies their signatures, and postpones their notices.

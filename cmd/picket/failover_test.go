@@ -15,7 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // TestFailoverToADoorThatWasAddedLater runs two agents. The kubeconfig knows only the first, and the certificate of the second has no

@@ -16,7 +16,7 @@ import (
 
 	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // A user looks at a host's dashboard with a browser that has imported a certificate.

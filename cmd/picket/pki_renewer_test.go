@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // An agent that has renew.key renews the certificate of the host that asks, and nobody else's.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 func TestReissuedCertificateKeepsTheRole(t *testing.T) {

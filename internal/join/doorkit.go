@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // A door kit has all files of a door as one line of text. picket join accepts it in place of a token, and needs no other host then.

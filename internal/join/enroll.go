@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/route"
 )
 

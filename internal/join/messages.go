@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // MaxClockSkew is how far the clock of a joining host may differ from the door's.

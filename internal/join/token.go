@@ -22,7 +22,7 @@ import (
 	"golang.org/x/crypto/cryptobyte"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // A token is the prefix and, in base32, a length, the fields and a checksum. It has only word characters, so that a double click selects it.

@@ -18,7 +18,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/sys/chans"
 	"github.com/picketd/picket/runtime/runtimetest"

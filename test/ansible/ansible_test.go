@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab/labtest"
 	"github.com/picketd/picket/test/recipes"

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // The role takes no door away and makes no needless one, whatever the order of the inventory, unless the doors are named. No host

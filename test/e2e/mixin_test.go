@@ -15,7 +15,7 @@ import (
 	"github.com/containerd/cgroups/v3"
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/scripts/lab"
 	"github.com/picketd/picket/scripts/promtest"
 )

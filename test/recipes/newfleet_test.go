@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/testkit/fleetlimit"
 	"github.com/picketd/picket/scripts/lab"
 	"github.com/picketd/picket/scripts/lab/labtest"

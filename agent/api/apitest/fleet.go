@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // Fleet is a set of in-process hosts that reach each other's API over mTLS, with certificates as issued by `picket pki`.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/wiring"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // ChangeAuthority gives a running fleet another authority as the manual says: hosts trust both, then get new certificates, then trust the

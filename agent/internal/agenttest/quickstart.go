@@ -20,9 +20,9 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // QuickFleet has the files of picket init and picket join, with their default lifetimes. Its hosts run web, which uses the Secret used.

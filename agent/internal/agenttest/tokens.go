@@ -18,8 +18,8 @@ import (
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster/clustertest"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // TokenFleet is a fleet whose doors admit hosts.

@@ -16,7 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // Certificates can be withdrawn before they expire: a host's by a newer one or by its deletion, a user's by a revocation.

@@ -12,8 +12,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/pki"
 )
 
 func TestIdleHostReportsThatItCannotSave(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // A pod waits for its RuntimeClass, which may come through any host. It continues to run when the class is deleted.

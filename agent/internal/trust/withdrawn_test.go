@@ -17,8 +17,8 @@ import (
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/levels"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/window"
 )

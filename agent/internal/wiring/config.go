@@ -26,7 +26,7 @@ import (
 	"github.com/picketd/picket/agent/internal/trust/sso"
 	"github.com/picketd/picket/agent/internal/workload/promql"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/spec/hostlabels"

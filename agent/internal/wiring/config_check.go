@@ -22,7 +22,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/network/bridge"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"

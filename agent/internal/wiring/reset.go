@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // beginReset stops the agent for picket reset, unless the reset would fail or picketd could not start after it.

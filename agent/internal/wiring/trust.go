@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/host/health"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/chans"
 	"github.com/picketd/picket/internal/sys/file"

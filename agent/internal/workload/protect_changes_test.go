@@ -18,8 +18,8 @@ import (
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )

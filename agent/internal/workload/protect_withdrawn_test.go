@@ -15,8 +15,8 @@ import (
 
 	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"

@@ -23,8 +23,8 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // FindRenewers returns the hosts that can renew certificates now. A fleet without such hosts is not an error.

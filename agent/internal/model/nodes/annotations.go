@@ -9,9 +9,9 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/advice/cnisetup"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/finding"
 )
 

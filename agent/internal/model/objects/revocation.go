@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // Revocations are stored objects that only doors write and that are never deleted. Both the generation and the start of the hash are the

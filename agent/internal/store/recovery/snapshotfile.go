@@ -19,7 +19,7 @@ import (
 
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/store/archive"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // A snapshot is one line with a checksum and the header, followed by the encrypted backup: see docs/design/formats.md. The header has what

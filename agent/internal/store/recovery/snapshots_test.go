@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 func TestASnapshotNeedsItsKeyAndEveryByte(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/levels"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // Manager admits hosts. Its exported methods run outside the loop, and are safe for concurrent use.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // A host is in the roster only when it has started with its certificate. Until then a claim holds its name. A door places the claim on

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/pki"
 )
 
 func TestWhoMayHaveAName(t *testing.T) {

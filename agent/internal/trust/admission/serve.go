@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/pki"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/fleet"
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/sys/file"
 )

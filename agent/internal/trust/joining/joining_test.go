@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )

@@ -7,7 +7,7 @@ import (
 
 	certutil "k8s.io/client-go/util/cert"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/expiry"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 

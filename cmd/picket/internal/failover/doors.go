@@ -18,8 +18,8 @@ import (
 	"k8s.io/client-go/rest"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/sys/file"
 )

@@ -16,8 +16,8 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/agent/fleetlevel"
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // hostPKI is the default of api.pki, the directory of a host's certificates and keys.

@@ -10,8 +10,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // In a mixed fleet, only hosts with offline certificates need copies, and doors whose key the directory has not recorded.

@@ -14,8 +14,8 @@ import (
 	certutil "k8s.io/client-go/util/cert"
 	"k8s.io/kubectl/pkg/util/templates"
 
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // oidcLogin is how a client gets its ID token.

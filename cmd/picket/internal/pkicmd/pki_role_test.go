@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
+	"github.com/picketd/picket/internal/pki"
 )
 
 // The directories of the first release have no record.

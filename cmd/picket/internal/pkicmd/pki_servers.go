@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/cluster/pki"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/wellknown"
 )
 
