@@ -33,7 +33,7 @@ linters:
           allow: [&text github.com/picketd/picket/internal/text/, &sys github.com/picketd/picket/internal/sys/, &pki github.com/picketd/picket/internal/pki$, &reasons github.com/picketd/picket/internal/protocol/reasons$]
         spec:
           list-mode: lax
-          files: ["**/internal/spec/**.go", "**/internal/{fleetinfo,prune}/*.go", "**/agent/fleetlevel/*.go", "!$test"]
+          files: ["**/internal/spec/**.go", "**/internal/{fleetinfo,prune}/*.go", "**/internal/protocol/fleetlevel/*.go", "!$test"]
           deny: *picket
           allow: [*text, &spec github.com/picketd/picket/internal/spec/, *reasons]
         protocol:
@@ -89,7 +89,7 @@ linters:
           deny: *picket
           allow:
             - &internal github.com/picketd/picket/internal/
-            - &fleetlevel github.com/picketd/picket/agent/fleetlevel$
+            - &fleetlevel github.com/picketd/picket/internal/protocol/fleetlevel$
             - *backup
             - *clustercidr
             - *daemonset

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
 
 // asks is host b of a, b and c, whose pod is available and old; the others have acknowledged, a is done and c's turn is after.

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
 
 // A simulator of a fleet that updates: the rule of turn.go on every host, and around it all that may go wrong. It is not told what the

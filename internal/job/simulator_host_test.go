@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
 
 // This file has the simulator's model of one host: its machine, its pods, and the agent that executes decisions.

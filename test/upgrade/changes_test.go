@@ -22,7 +22,7 @@ func Renamed(body []byte, from, to string) []byte {
 	return []byte(strings.ReplaceAll(string(body), strconv.Quote(from)+":", strconv.Quote(to)+":"))
 }`},
 	{"internal/spec/poddefaults/poddefaults.go", "func Set(spec *corev1.PodSpec) {\n", "func Set(spec *corev1.PodSpec) {\n\tIfZero(&spec.Subdomain, \"yes\")\n"},
-	{"agent/fleetlevel/fleetlevel.go", "\tKnown = ", "\tKnown = 1 + "},
+	{"internal/protocol/fleetlevel/fleetlevel.go", "\tKnown = ", "\tKnown = 1 + "},
 	{"agent/internal/workload/rollout/execute.go", "d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode()", "m.withLater(d.StatusToSend(decision, m.mustFlush(d, decision.Status), now).Encode())"},
 	{"agent/internal/workload/rollout/execute.go", "d.OwnStatus.Encode()", "m.withLater(d.OwnStatus.Encode())"},
 	{"agent/internal/workload/rollout/rollout.go", "func New(", `func (m *Manager) withLater(status []byte) []byte {

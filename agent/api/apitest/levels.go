@@ -3,7 +3,7 @@ package apitest
 import (
 	"context"
 
-	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
 
 // finishedUpgrade is a fleet at the newest level.

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/pki"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
 
 // ChangeAuthority gives a running fleet another authority as the manual says: hosts trust both, then get new certificates, then trust the

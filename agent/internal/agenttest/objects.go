@@ -16,12 +16,12 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
 
 func (h *Host) Backend() *wiring.Backend { return &wiring.Backend{Loop: h.Loop} }

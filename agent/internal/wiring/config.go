@@ -14,7 +14,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/fleetlevel"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/reboot"
 	"github.com/picketd/picket/agent/internal/images/tags"
@@ -28,6 +27,7 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/containertext"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/runtime"

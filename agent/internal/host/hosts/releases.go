@@ -1,6 +1,6 @@
 package hosts
 
-import "github.com/picketd/picket/agent/fleetlevel"
+import "github.com/picketd/picket/internal/protocol/fleetlevel"
 
 // Releases returns the releases that the hosts of the fleet have reported, beginning with this host.
 func Releases(m *Manager) []fleetlevel.Host {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/agent/fleetlevel"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
 
 func TestWhoHoldsTheFleetBack(t *testing.T) {
