@@ -43,9 +43,9 @@ linters:
           allow: [*text, *spec, &protocol github.com/picketd/picket/internal/protocol/, &backup github.com/picketd/picket/agent/backup$]
         planners:
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/internal/job/*.go", "!$test"]
+          files: ["**/internal/plan/daemonset/*.go", "**/internal/plan/job/*.go", "!$test"]
           deny: *picket
-          allow: [*text, *spec, *protocol, &daemonset github.com/picketd/picket/agent/daemonset$, github.com/picketd/picket/internal/fleetinfo$]
+          allow: [*text, *spec, *protocol, &daemonset github.com/picketd/picket/internal/plan/daemonset$, github.com/picketd/picket/internal/fleetinfo$]
         logger: # every container has one, so it stays small
           list-mode: lax
           files: ["**/cmd/picket-logger/*.go", "!$test"]
@@ -77,7 +77,7 @@ linters:
             - *daemonset
             - &clustercidr github.com/picketd/picket/agent/clustercidr$
             - &manifest github.com/picketd/picket/agent/manifest$
-            - github.com/picketd/picket/internal/job$
+            - github.com/picketd/picket/internal/plan/job$
         pod: # it runs one pod, and knows nothing of DaemonSets or other hosts
           list-mode: lax
           files: ["**/agent/pod/*.go", "!$test"]
@@ -207,7 +207,7 @@ linters:
           allow: [*text, *sys, *protocol, *manifest, github.com/picketd/picket/agent$]
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now
           list-mode: lax
-          files: ["**/agent/daemonset/*.go", "**/internal/{job,spec/failureshare,spec/overrides,spec/podspec,spec/statusof,text/shortlist}/*.go", "!$test"]
+          files: ["**/internal/plan/daemonset/*.go", "**/internal/{job,spec/failureshare,spec/overrides,spec/podspec,spec/statusof,text/shortlist}/*.go", "!$test"]
           deny: [{pkg: os}, {pkg: net$}, {pkg: net/http}, {pkg: sync}, {pkg: context}, {pkg: math/rand}, {pkg: crypto/rand}, {pkg: k8s.io/client-go}]
         everywhere:
           list-mode: lax
@@ -245,7 +245,7 @@ linters:
   exclusions:
     generated: strict
     rules:
-      - {path-except: (agent/daemonset|internal/job)/, linters: [forbidigo]}
+      - {path-except: (internal/plan/daemonset|internal/plan/job)/, linters: [forbidigo]}
       - {path: _test\.go, linters: [forbidigo, errcheck]}
       # Fields of the Kubernetes API that are deprecated are still sent and read.
       - {linters: [staticcheck], text: 'SA1019: (opts\.OrphanDependents|node\.Spec\.\w+) '}

@@ -17,8 +17,8 @@ import (
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/pki"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/scripts/promtest"
 )
 

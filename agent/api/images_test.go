@@ -15,7 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // Selected hosts pull the same image, each once, and a line tells how it went on each. A host that is not heard has an error.

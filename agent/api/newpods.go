@@ -20,8 +20,8 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/placement"
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/losses"

@@ -26,7 +26,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	changelog "github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/login"

@@ -15,8 +15,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // Backups of earlier releases have no checksums. Their hashes identify versions and detect only some changes: Object.Hash may be keyed with

@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // hostileText would clear the screen, ring the bell, overwrite its line and reverse the text after it.

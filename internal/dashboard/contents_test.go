@@ -9,7 +9,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 

@@ -20,8 +20,8 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // markup would change the page if it were taken for more than text.

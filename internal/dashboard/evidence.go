@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // This file reads what only a pod's own host knows about an update: the log of a failed pod, and the comparison of two pods.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 

@@ -6,8 +6,8 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/sys/chans"

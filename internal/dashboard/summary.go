@@ -6,8 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/scripts/lab"

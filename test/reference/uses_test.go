@@ -9,8 +9,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // The uses of a reason. A reason needs a heading or a list item of its own, whose text in italics has each of its uses, unless it is
@@ -100,7 +100,7 @@ func findReasons(t *testing.T) map[string][]string {
 			add(reason, sink.use, normal)
 		}
 	}
-	for reason := range f.constants(t, f.member(t, module+"agent/daemonset", "Action", "Reason")) {
+	for reason := range f.constants(t, f.member(t, module+"internal/plan/daemonset", "Action", "Reason")) {
 		add(reason, warningEvent, daemonset.Action{Reason: reason}.EventType() == corev1.EventTypeNormal)
 	}
 	f.checkConditions(t, uses)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // Images implements api.Images for one host. It starts without images. The reference "absent" cannot be resolved.

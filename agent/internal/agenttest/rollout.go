@@ -11,9 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/internal/workload/rollout"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/runtime"
 )
 

@@ -12,13 +12,13 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // With the whole data directory lost the DaemonSet finds its pod again when it comes back, and does not put a second one beside it.

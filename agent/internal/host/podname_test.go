@@ -4,9 +4,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // Two hosts whose pods could have the same names give them different numbers.

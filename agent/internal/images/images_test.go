@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/images/tags"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -20,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"

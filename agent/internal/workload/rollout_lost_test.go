@@ -12,7 +12,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -20,6 +19,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 

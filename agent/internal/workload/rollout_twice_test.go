@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // Another version comes while the old pod takes its whole grace period to end: the next pod is ready when it has, and nothing is left of

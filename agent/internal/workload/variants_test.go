@@ -17,12 +17,12 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/testkit/longtest"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"

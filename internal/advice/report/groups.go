@@ -3,7 +3,7 @@ package report
 import (
 	"slices"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // ManyHosts is the number of hosts above which a line for each host no longer fits on a screen.

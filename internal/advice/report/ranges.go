@@ -5,8 +5,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // RangeOverlap lists the hosts whose pod range overlaps the same other network. It is not a problem: these hosts have no pod in the

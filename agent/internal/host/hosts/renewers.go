@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/pki"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // FindRenewers returns the hosts that can renew certificates now. A fleet without such hosts is not an error.

@@ -5,8 +5,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // addBlockers completes the statuses of hosts that wait for their turn with the hosts that they wait for.

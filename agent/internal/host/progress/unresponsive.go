@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // A host can answer gossip and still take no part in an update, because it cannot save, or because no connection to it works. Such a host is

@@ -3,10 +3,10 @@ package progress
 import (
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // ExclusionOf returns a host's exclusion from the DaemonSet's current version, or false if there is none.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 )
 
 // Machine is the machine that picketd can reboot. Its methods are safe for concurrent use.

@@ -18,7 +18,7 @@ import (
 	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 )
 
 func (s systemd) Inspect(ctx context.Context) job.System {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 )
 
 const (

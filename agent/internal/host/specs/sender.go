@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 func TestWhichChangesAreHeldBack(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // ImagesOf returns the images of a DaemonSet's revisions, with the hosts that run them.

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // daemonLimit bounds the events of one daemon, so that it displaces only its own.

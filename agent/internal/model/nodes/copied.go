@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // maxCopied is the size above which a Report omits the copied annotations. The host itself still shows them on its pods.

@@ -7,8 +7,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // Exclusion applies to one version of a DaemonSet, and to a host up to a roster entry. All its data is encoded in the object's version:

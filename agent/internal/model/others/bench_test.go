@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // processorTime returns what this process has used.

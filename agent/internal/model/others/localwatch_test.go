@@ -10,8 +10,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // Two hosts of a large fleet can have pods with the same name. Each host shows its own.

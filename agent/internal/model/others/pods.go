@@ -14,11 +14,11 @@ import (
 	"k8s.io/kubectl/pkg/util/qos"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // idleTimeout is how long the pods stay in the cache after the last request. An open watch counts as a request.

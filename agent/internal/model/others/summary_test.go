@@ -8,8 +8,8 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // annotate gives the first DaemonSet a revision with the annotation "scrape", which the given hosts run.

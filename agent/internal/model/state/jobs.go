@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/bbolt"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 )
 
 // bucketJobs maps the name of a Job's entry to this host's job.Record (JSON). It is created with its first record.

@@ -15,8 +15,8 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // maxAddresses is Kubernetes' limit for an Endpoints object.

@@ -15,7 +15,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -24,6 +23,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/quota"
 	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 

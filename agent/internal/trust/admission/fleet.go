@@ -10,12 +10,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/pki"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/sys/file"
 )
 

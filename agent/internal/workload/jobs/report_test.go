@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 )
 
 // expectProblems checks throughout a period what a host reports.

@@ -5,9 +5,9 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/network/endpoints"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // This file decides when this host's status is sent, and to which hosts.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // The next hosts get a status directly when they may have waited for it.

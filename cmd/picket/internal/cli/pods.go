@@ -11,8 +11,8 @@ import (
 	"k8s.io/client-go/rest"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // FetchDiagnosedWhy is FetchWhy with the full reasons of failing pods. Hosts send each other only the first few bytes of a reason.

@@ -30,7 +30,7 @@ import (
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/spec/poddefaults"
 	"github.com/picketd/picket/internal/spec/protect"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/sys/chans"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/daemonset"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/prunedlog"
 	"github.com/picketd/picket/internal/sys/chans"
 )

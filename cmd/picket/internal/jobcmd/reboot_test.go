@@ -14,10 +14,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/job"
 	"github.com/picketd/picket/internal/pki"
+	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )

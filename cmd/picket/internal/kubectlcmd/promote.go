@@ -19,10 +19,10 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"

@@ -3,8 +3,8 @@ package kubectlcmd
 import (
 	"sync"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // shown remembers what a wait has printed, so that it repeats nothing. It is safe for concurrent use.

@@ -5,8 +5,8 @@ import (
 
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // evidence implements report.Evidence.

@@ -11,10 +11,10 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/datacmd"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/job"
+	"github.com/picketd/picket/internal/plan/job"
 )
 
 // Machine implements reboot.Machine. The zero value can reboot, and requires no reboot. Pass the same Machine to every agent of a host.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // maxNext limits Decision.Next.

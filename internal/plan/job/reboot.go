@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // reboot requests the reboot, if the host needs one. The record is saved first, so the request is never repeated.

@@ -3,7 +3,7 @@ package job
 import (
 	"slices"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // awaitTurn applies the rule of rolling updates, and begins the host's turn if it has come.

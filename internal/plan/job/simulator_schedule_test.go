@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/daemonset"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/window"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )

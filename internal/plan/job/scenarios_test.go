@@ -504,7 +504,7 @@ func TestScenarios(t *testing.T) {
 }
 
 func TestDesignListsEveryMutant(t *testing.T) {
-	page, err := os.ReadFile("../../docs/design/jobs.md")
+	page, err := os.ReadFile("../../../docs/design/jobs.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/agent/daemonset"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 func TestOtherHostsShowTheRemedyOfARebootObstacle(t *testing.T) {
