@@ -24,7 +24,7 @@ linters:
         # The folders of internal. Each may import itself, and text.
         text:
           list-mode: lax
-          files: ["**/internal/text/**.go", "**/agent/clustercidr/*.go", "!$test"]
+          files: ["**/internal/text/**.go", "**/internal/manifest/clustercidr/*.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
         sys: # hostfiles checks certificates
           list-mode: lax
@@ -40,7 +40,7 @@ linters:
           list-mode: lax
           files: ["**/internal/protocol/**.go", "!$test"]
           deny: *picket
-          allow: [*text, *spec, &protocol github.com/picketd/picket/internal/protocol/, &backup github.com/picketd/picket/agent/backup$]
+          allow: [*text, *spec, &protocol github.com/picketd/picket/internal/protocol/, &backup github.com/picketd/picket/internal/manifest/backup$]
         planners:
           list-mode: lax
           files: ["**/internal/plan/daemonset/*.go", "**/internal/plan/job/*.go", "!$test"]
@@ -75,8 +75,8 @@ linters:
             - *spec
             - *protocol
             - *daemonset
-            - &clustercidr github.com/picketd/picket/agent/clustercidr$
-            - &manifest github.com/picketd/picket/agent/manifest$
+            - &clustercidr github.com/picketd/picket/internal/manifest/clustercidr$
+            - &manifest github.com/picketd/picket/internal/manifest$
             - github.com/picketd/picket/internal/plan/job$
         pod: # it runs one pod, and knows nothing of DaemonSets or other hosts
           list-mode: lax

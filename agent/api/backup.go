@@ -10,7 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 

@@ -6,9 +6,9 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/nocanary"
 	"github.com/picketd/picket/internal/advice/timing"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 

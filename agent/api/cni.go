@@ -1,8 +1,8 @@
 package api
 
 import (
-	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/internal/advice/cnisetup"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 )
 
 // cniWarnings returns what the fleet lacks for a DaemonSet that installs a CNI plugin.

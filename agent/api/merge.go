@@ -18,7 +18,7 @@ import (
 	"sigs.k8s.io/structured-merge-diff/v6/typed"
 
 	"github.com/picketd/picket/agent/api/internal/merge"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // MergeResult is the result of merging two concurrent writes of an object, for example from both sides of a network partition.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/placement"
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"

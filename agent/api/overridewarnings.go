@@ -3,8 +3,8 @@ package api
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/overridecheck"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // overrideWarnings compares the overrides of a DaemonSet or Job with the fleet's Nodes. before is nil on create.

@@ -7,7 +7,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/manifest/losses"
 )
 
 const resetOnHost = "a host can be reset only through its own unix socket: run picket reset on that host"

@@ -21,7 +21,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api/internal/table"
-	"github.com/picketd/picket/agent/clustercidr"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 )
 
 // Verbs as discovery, authorization and errors spell them.

@@ -8,7 +8,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // admitRuntimeClass applies the RuntimeClass of a new standalone pod, and rejects the pod if the class does not exist. A forwarded pod was

@@ -26,11 +26,11 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/manifest/losses"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	changelog "github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/login"
-	"github.com/picketd/picket/internal/protocol/losses"
 	"github.com/picketd/picket/internal/protocol/release"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/wavecheck"

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // Pulls are tried again after 10 s, doubling to 300 s, however long it goes on.

@@ -11,7 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"

@@ -27,8 +27,8 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"

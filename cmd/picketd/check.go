@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/picketd/picket/agent"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // runCheck reads the configuration and the manifests as the agent would. It prints one line on stderr for each error and warning or, if

@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/picketd/picket/agent"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // document is a parsed configuration file: its values, their lines, and its errors. viper's own reader would lose the lines, the case

@@ -16,7 +16,7 @@ import (
 
 	"github.com/containerd/containerd/v2/pkg/cap"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
 

@@ -24,7 +24,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

@@ -21,7 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/plan/daemonset"
 )
 

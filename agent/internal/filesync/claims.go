@@ -12,7 +12,7 @@ import (
 	"unicode"
 
 	"github.com/picketd/picket/agent/internal/store/changelog"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/sys/file"
 )

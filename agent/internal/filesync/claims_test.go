@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/sys/file"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // A file comes to one host after the other. What somebody does to its DaemonSet meanwhile is not undone by a host that gets the file late.

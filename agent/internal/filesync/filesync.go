@@ -18,9 +18,9 @@ import (
 	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/agent/internal/store/overwritten"
 	"github.com/picketd/picket/agent/internal/store/registry"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/filemerge"
+	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/manifest/filemerge"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 

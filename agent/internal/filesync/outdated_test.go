@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 func TestWhetherAFileIsApplied(t *testing.T) {

@@ -20,7 +20,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -29,8 +28,9 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/manifest/backup"
+	"github.com/picketd/picket/internal/manifest/losses"
 	"github.com/picketd/picket/internal/pki"
-	"github.com/picketd/picket/internal/protocol/losses"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 

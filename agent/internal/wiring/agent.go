@@ -38,9 +38,9 @@ import (
 	"github.com/picketd/picket/agent/internal/trust/audit"
 	"github.com/picketd/picket/agent/internal/trust/joining"
 	"github.com/picketd/picket/agent/internal/trust/sso"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/statusof"
 )

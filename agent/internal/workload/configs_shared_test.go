@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/filesync"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/runtime/runtimetest"

@@ -14,8 +14,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/manifest"
-	"github.com/picketd/picket/internal/filemerge"
+	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/manifest/filemerge"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 

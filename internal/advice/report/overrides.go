@@ -3,7 +3,7 @@ package report
 import (
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/overrides"
 )

@@ -16,9 +16,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/fleetinfo"
+	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/spec/statusof"
 )

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // Services prints Services.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 

@@ -3,8 +3,8 @@ package objects
 import (
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/overrides"
 )

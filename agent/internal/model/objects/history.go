@@ -8,9 +8,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/filemerge"
+	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/manifest/filemerge"
 )
 
 // Objects record their earlier contents (cluster.Object.Past), so that a manifest file that reaches a host late does not restore replaced

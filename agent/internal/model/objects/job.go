@@ -3,8 +3,8 @@ package objects
 import (
 	"strings"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // The higher generation of an object wins, so an edit can undo a concurrent deletion. A deleted Job must never return, because the hosts

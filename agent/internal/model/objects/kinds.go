@@ -3,8 +3,8 @@ package objects
 import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // Written caches the decoded bodies of some of this door's writes, by key. An edit of a ConfigMap rewrites every DaemonSet that follows it,

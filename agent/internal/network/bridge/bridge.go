@@ -9,9 +9,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 	"github.com/picketd/picket/internal/text/shortlist"
 	"github.com/picketd/picket/runtime"
 )

@@ -3,11 +3,11 @@ package podranges
 import (
 	"slices"
 
-	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/manifest/backup"
 )
 
 // Restore returns the write that restores the PodRange of a host from a backup; the write is empty if there is nothing to do. If another

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/agent/clustercidr"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/network/ipam"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/agent/clustercidr"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 )
 
 func prefixes(text string) (list []netip.Prefix) {

@@ -21,8 +21,8 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/manifest/losses"
 	"github.com/picketd/picket/internal/pki"
-	"github.com/picketd/picket/internal/protocol/losses"
 	"github.com/picketd/picket/internal/sys/hostfiles"
 )
 

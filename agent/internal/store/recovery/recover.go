@@ -9,11 +9,11 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/manifest/backup"
+	"github.com/picketd/picket/internal/manifest/losses"
 )
 
 // Survey implements losses.Service.

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/host/hosts"
@@ -23,8 +22,9 @@ import (
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/manifest/backup"
+	"github.com/picketd/picket/internal/manifest/losses"
 	"github.com/picketd/picket/internal/protocol/finding"
-	"github.com/picketd/picket/internal/protocol/losses"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/chans"
 	"github.com/picketd/picket/internal/text/shortlist"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/manifest/losses"
 )
 
 const timeInName = "20060102T150405Z"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/pki"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // RangesNeededBy returns the ServiceCIDRs that are about to be deleted, and contain an address of a Service that no other range contains.

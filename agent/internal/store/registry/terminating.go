@@ -10,7 +10,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // As in Kubernetes, a deleted object stays visible while its pods terminate: a namespace on every host, and a DaemonSet that was deleted in

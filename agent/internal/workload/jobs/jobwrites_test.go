@@ -10,13 +10,13 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/backup"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 

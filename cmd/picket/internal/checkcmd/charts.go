@@ -9,8 +9,8 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/configs/charts"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 func TestCheckNamesTheValuesOfAChart(t *testing.T) {

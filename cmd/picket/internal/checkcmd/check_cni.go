@@ -5,9 +5,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/cnisetup"
+	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 )
 
 // addCNINeeds warns about what the fleet lacks for the DaemonSets that install a CNI plugin. t is nil if no agent has responded.

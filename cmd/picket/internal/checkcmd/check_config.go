@@ -5,8 +5,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/nocanary"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // addUncoveredConfig warns about DaemonSets whose waves or automatic rollback do not apply to changes of their ConfigMaps and Secrets.

@@ -5,8 +5,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/internal/advice/timing"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // noteOpenPorts says that ufw's usual rules do not close a host port, if ufw is enabled on this machine. It is no warning, because the

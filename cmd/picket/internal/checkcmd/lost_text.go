@@ -6,8 +6,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/yamltext"
 )
 

@@ -9,7 +9,7 @@ import (
 	"iter"
 	"regexp"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 

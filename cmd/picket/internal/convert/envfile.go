@@ -19,7 +19,7 @@ import (
 	"github.com/docker/cli/pkg/kvfile"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // rawEnvFile is the format of --env-file, which has neither quotes nor variables.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // The names that docker compose looks for in a directory, in its order.

@@ -16,10 +16,10 @@ import (
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
 	"github.com/picketd/picket/cmd/picket/internal/deploy"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // The help is not passed through kubectl's templates, which would cost time at the start of every command.

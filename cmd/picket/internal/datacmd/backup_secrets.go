@@ -13,7 +13,7 @@ import (
 	"filippo.io/age/armor"
 	"golang.org/x/term"
 
-	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/internal/manifest/backup"
 )
 
 // readRecipients reads public keys, or files of them.

@@ -17,7 +17,7 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/manifest/losses"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
 

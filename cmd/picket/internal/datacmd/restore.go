@@ -16,11 +16,11 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/kubectl/pkg/util/templates"
 
-	"github.com/picketd/picket/agent/backup"
-	"github.com/picketd/picket/agent/clustercidr"
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/protocol/losses"
+	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/manifest/backup"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
+	"github.com/picketd/picket/internal/manifest/losses"
 )
 
 // restoreCommand is `picket restore` with its flags.

@@ -16,11 +16,11 @@ import (
 	"k8s.io/cli-runtime/pkg/resource"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/checkcmd"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
 	"github.com/picketd/picket/cmd/picket/internal/deploy"
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/project"
 )
 

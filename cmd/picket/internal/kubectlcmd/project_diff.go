@@ -11,8 +11,8 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 	"k8s.io/utils/exec"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/deploy"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 func (p *projectCommand) diff() error {

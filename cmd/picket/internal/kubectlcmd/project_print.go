@@ -11,8 +11,8 @@ import (
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
-	"github.com/picketd/picket/agent/manifest"
 	"github.com/picketd/picket/cmd/picket/internal/deploy"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // appliedPrinter prints objects as kubectl apply does: a line for each at once, or with a format such as JSON one List at the end.

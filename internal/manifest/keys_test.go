@@ -143,7 +143,7 @@ func takeTheirs(ds *appsv1.DaemonSet) bool {
 
 // The merge keys are too few where Kubernetes' own list map keys are more.
 func TestBesidesAreKubernetesListMapKeys(t *testing.T) {
-	file, err := os.Open("../api/openapi/apis_apps_v1.json.gz")
+	file, err := os.Open("../../agent/api/openapi/apis_apps_v1.json.gz")
 	if err != nil {
 		t.Fatal(err)
 	}

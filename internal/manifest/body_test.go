@@ -21,7 +21,7 @@ import (
 	"k8s.io/utils/ptr"
 	"pgregory.net/rapid"
 
-	"github.com/picketd/picket/agent/clustercidr"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/picketd/picket/agent/clustercidr"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 )
 
 func TestClusterCIDRIsValidated(t *testing.T) {

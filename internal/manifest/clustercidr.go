@@ -7,7 +7,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/agent/clustercidr"
+	"github.com/picketd/picket/internal/manifest/clustercidr"
 )
 
 // minHostBits is the size of the smallest pod range: 16 addresses.

@@ -13,7 +13,7 @@ import (
 // stored returns the backup of the second release, as it is and with checksums.
 func stored(t *testing.T) (old, checksummed []byte) {
 	t.Helper()
-	old, err := os.ReadFile("../internal/store/testdata/backup-1.json")
+	old, err := os.ReadFile("../../../agent/internal/store/testdata/backup-1.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // Index lists the original content of a file, so that removed objects can be detected.

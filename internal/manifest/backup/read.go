@@ -6,7 +6,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/picketd/picket/agent/manifest"
+	"github.com/picketd/picket/internal/manifest"
 )
 
 // Parse decodes a backup, which may have a byte order mark. On a syntax error it also returns the content before the error.

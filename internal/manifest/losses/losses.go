@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/picketd/picket/agent/backup"
+	"github.com/picketd/picket/internal/manifest/backup"
 )
 
 // Service is the agent's side.
