@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/host/progress"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/agent/internal/progress"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )

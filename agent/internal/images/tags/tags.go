@@ -5,8 +5,8 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/host/localpods"
-	"github.com/picketd/picket/agent/internal/host/progress"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/progress"
 	"github.com/picketd/picket/agent/internal/store/registry"
 )
 

@@ -3,7 +3,7 @@ package progress
 import (
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/internal/host/configs"
+	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/plan/daemonset"
