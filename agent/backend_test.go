@@ -8,8 +8,8 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/manifest"
@@ -22,7 +22,7 @@ func TestClientGoesAway(t *testing.T) {
 		for range 100 {
 			ctx, cancel := context.WithCancel(t.Context())
 			go cancel()
-			_, err := b.Write(ctx, api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
+			_, err := b.Write(ctx, cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
 			if !apierrors.IsNotFound(err) && !errors.Is(err, context.Canceled) {
 				t.Errorf("%v", err)
 			}
@@ -37,7 +37,7 @@ func TestCallsAfterTheEnd(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		b := &wiring.Backend{Loop: h.Loop}
-		_, err := b.Write(ctx, api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
+		_, err := b.Write(ctx, cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
 		if !apierrors.IsServiceUnavailable(err) {
 			t.Errorf("%v", err)
 		}
@@ -56,7 +56,7 @@ func TestAWriteToAHostThatHasJustStarted(t *testing.T) {
 		last.Boot()
 		next := last.Objects(agenttest.WebOf("busybox:4", ""))[0]
 		manifest.Default(next)
-		w := api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: next, ResourceVersion: last.DaemonSet("web").ResourceVersion}
+		w := cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: next, ResourceVersion: last.DaemonSet("web").ResourceVersion}
 		b := &wiring.Backend{Loop: last.Loop}
 		if _, err := b.Write(t.Context(), w); !apierrors.IsConflict(err) {
 			t.Errorf("who has seen what was there before is told %v", err)

@@ -13,8 +13,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -65,13 +65,13 @@ func TestUpdateReplacesThePod(t *testing.T) {
 		if second.UID == first.UID || second.Spec.Containers[0].Image != "busybox:2" {
 			t.Errorf("pod %s runs %s", second.Name, second.Spec.Containers[0].Image)
 		}
-		if list := core.ListCached[api.Object](h.Loop.Env, objects.ResourceRevisions); len(list) != 2 {
+		if list := core.ListCached[cache.Object](h.Loop.Env, objects.ResourceRevisions); len(list) != 2 {
 			t.Errorf("%d revisions", len(list))
 		}
 		// Going back is the first revision again, under a new number.
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		h.After(pods.HandOverPause)
-		if list := core.ListCached[api.Object](h.Loop.Env, objects.ResourceRevisions); len(list) != 2 {
+		if list := core.ListCached[cache.Object](h.Loop.Env, objects.ResourceRevisions); len(list) != 2 {
 			t.Errorf("%d revisions after going back", len(list))
 		}
 		if third := h.OnlyPod(); third.Labels["controller-revision-hash"] != first.Labels["controller-revision-hash"] {
@@ -188,8 +188,8 @@ func TestPreconditions(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		ds := h.DaemonSet("web")
-		w := api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds.DeepCopy()}
-		check := func(what string, is func(error) bool, change func(*api.Write)) {
+		w := cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds.DeepCopy()}
+		check := func(what string, is func(error) bool, change func(*cache.Write)) {
 			t.Helper()
 			w := w
 			change(&w)
@@ -197,11 +197,11 @@ func TestPreconditions(t *testing.T) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
-		check("created twice", apierrors.IsAlreadyExists, func(w *api.Write) { w.Create = true })
-		check("old resourceVersion", apierrors.IsConflict, func(w *api.Write) { w.ResourceVersion = "1" })
-		check("other uid", apierrors.IsConflict, func(w *api.Write) { w.UID = types.UID("x") })
-		check("unknown", apierrors.IsNotFound, func(w *api.Write) { w.Name = "nothing"; w.Object = nil })
-		check("dry run", func(err error) bool { return err == nil }, func(w *api.Write) { w.Object = nil; w.DryRun = true })
+		check("created twice", apierrors.IsAlreadyExists, func(w *cache.Write) { w.Create = true })
+		check("old resourceVersion", apierrors.IsConflict, func(w *cache.Write) { w.ResourceVersion = "1" })
+		check("other uid", apierrors.IsConflict, func(w *cache.Write) { w.UID = types.UID("x") })
+		check("unknown", apierrors.IsNotFound, func(w *cache.Write) { w.Name = "nothing"; w.Object = nil })
+		check("dry run", func(err error) bool { return err == nil }, func(w *cache.Write) { w.Object = nil; w.DryRun = true })
 		if h.DaemonSet("web").UID != ds.UID {
 			t.Error("a dry run deleted it")
 		}
@@ -292,7 +292,7 @@ func TestNothingGrows(t *testing.T) {
 		if entries, _ := os.ReadDir(wiring.DataDir(h.Config.DataDir).PodsDir()); len(entries) != 2 {
 			t.Errorf("%d entries in the pods' directory", len(entries))
 		}
-		if n := len(core.ListCached[api.Object](h.Loop.Env, events.Resource)); n > events.EventsLimit {
+		if n := len(core.ListCached[cache.Object](h.Loop.Env, events.Resource)); n > events.EventsLimit {
 			t.Errorf("%d events", n)
 		}
 	})
@@ -406,7 +406,7 @@ func TestNewPathWithOldContent(t *testing.T) {
 			t.Helper()
 			ds := h.DaemonSet("web").DeepCopy()
 			f(ds)
-			if _, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+			if _, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -306,7 +307,7 @@ func TestEveryRouteWithEveryRole(t *testing.T) {
 			}
 		}
 	}
-	made := slices.DeleteFunc(h.Backend.Writes(), func(w api.Write) bool {
+	made := slices.DeleteFunc(h.Backend.Writes(), func(w cache.Write) bool {
 		return w.Resource == apitest.Nodes && w.Object == nil // of a host that is not shown: it may have left, which the backend knows
 	})
 	if len(made) != 0 {

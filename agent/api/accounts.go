@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"
@@ -78,8 +79,8 @@ func (a *accountAuthorizer) currentPolicy() rbac.Policy {
 }
 
 // trackRBAC returns the objects of an RBAC resource. It subscribes to the next change first, so that none is missed.
-func trackRBAC[T Object](a *accountAuthorizer, resource string) (list []T) {
-	_, changed := a.cache.versionAndNextChange(rbacv1.Resource(resource))
+func trackRBAC[T cache.Object](a *accountAuthorizer, resource string) (list []T) {
+	_, changed := a.cache.VersionAndNextChange(rbacv1.Resource(resource))
 	a.changes = append(a.changes, changed)
 	for _, obj := range a.cache.Stored(rbacv1.Resource(resource)) {
 		list = append(list, obj.(T))
@@ -168,7 +169,7 @@ func (c *call) rbacRequest() rbac.Request {
 	r := rbac.Request{Verb: c.verb, Group: c.resource.Group, Resource: c.resourceName(), Namespace: c.namespace, Name: c.name}
 	if c.verb == verbList || c.verb == verbWatch {
 		_, sel, _ := c.listOptions() // invalid options select no name; the handler reports them
-		r.Name = sel.name
+		r.Name = sel.Name
 	}
 	return r
 }
@@ -200,8 +201,8 @@ func (a *accountAuthorizer) lostReach(c *call, r rbac.Request) string {
 	}
 	names := a.reach(c.user.account).Names(r.Resource)
 	for key := range c.only {
-		if !slices.Contains(names, key.name) {
-			return aboveCeiling + "no pod of the account refers to " + key.name + " any longer"
+		if !slices.Contains(names, key.Name) {
+			return aboveCeiling + "no pod of the account refers to " + key.Name + " any longer"
 		}
 	}
 	return ""
@@ -213,9 +214,9 @@ func (s *Server) dispatchAccount(w http.ResponseWriter, c *call, limits *request
 	user, request := c.user, c.rbacRequest()
 	refusal := s.accounts.refusal
 	if rbac.IsFiltered(request) {
-		refusal, c.only = s.accounts.missingRule, map[objectKey]bool{}
+		refusal, c.only = s.accounts.missingRule, map[cache.Key]bool{}
 		for _, name := range s.accounts.reach(user.account).Names(request.Resource) {
-			c.only[objectKey{user.account.namespace, name}] = true
+			c.only[cache.Key{Namespace: user.account.namespace, Name: name}] = true
 		}
 		response.Warn(w, []string{"a pod sees only the " + request.Resource + " that its containers and volumes refer to"})
 	}

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/spec/droppedfields"
 )
 
@@ -22,7 +23,7 @@ func (o *objectWriter) apply(w http.ResponseWriter, c *call, opts writeOptions, 
 		return err
 	}
 	for range writeAttempts {
-		err = o.updateWithRetry(w, c, func(current Object) (objectChange, error) {
+		err = o.updateWithRetry(w, c, func(current cache.Object) (objectChange, error) {
 			return c.appliedChange(opts, current, wanted, warnings)
 		})
 		if !apierrors.IsNotFound(err) || c.sub != nil || !slices.Contains(c.resource.Verbs, verbCreate) {
@@ -69,7 +70,7 @@ func yamlProblems(err error) []string {
 }
 
 // appliedChange returns the change that a manifest makes to an object.
-func (c *call) appliedChange(opts writeOptions, current Object, wanted *unstructured.Unstructured, warnings []string) (objectChange, error) {
+func (c *call) appliedChange(opts writeOptions, current cache.Object, wanted *unstructured.Unstructured, warnings []string) (objectChange, error) {
 	after, err := c.mergeRestored(opts, current, wanted)
 	if err != nil {
 		return objectChange{}, err
@@ -85,7 +86,7 @@ func (c *call) appliedChange(opts writeOptions, current Object, wanted *unstruct
 }
 
 // mergeApplied merges a manifest into an object. It fails on conflicts with other managers and on invalid manifests.
-func (c *call) mergeApplied(opts writeOptions, current Object, wanted *unstructured.Unstructured) (Object, error) {
+func (c *call) mergeApplied(opts writeOptions, current cache.Object, wanted *unstructured.Unstructured) (cache.Object, error) {
 	fields, err := fieldManagerFor(c.resource.GroupVersionKind())
 	if err != nil {
 		return nil, err
@@ -97,7 +98,7 @@ func (c *call) mergeApplied(opts writeOptions, current Object, wanted *unstructu
 		}
 		return nil, err
 	}
-	after, ok := merged.(Object)
+	after, ok := merged.(cache.Object)
 	if !ok {
 		return nil, fmt.Errorf("server-side apply returned a %T, which has no metadata", merged)
 	}

@@ -14,8 +14,8 @@ import (
 	metav1ac "k8s.io/client-go/applyconfigurations/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 const applyPatch = "application/apply-patch+yaml"
@@ -187,7 +187,7 @@ func TestApplyRaces(t *testing.T) {
 			h.Cache.Set(apitest.DaemonSets, moved)
 		},
 	}
-	h.Backend.OnWrite = func(api.Write) error {
+	h.Backend.OnWrite = func(cache.Write) error {
 		if len(races) > 0 {
 			races[0]()
 			races = races[1:]

@@ -7,6 +7,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
@@ -14,7 +15,7 @@ import (
 )
 
 // creationAttrs returns the log attributes of a new object. The gates of a new workload replace nothing, but new defaults do.
-func creationAttrs(obj Object) []any {
+func creationAttrs(obj cache.Object) []any {
 	if _, ok := obj.(*corev1.ConfigMap); ok {
 		return gateAttrs(nil, obj)
 	}
@@ -22,7 +23,7 @@ func creationAttrs(obj Object) []any {
 }
 
 // gateAttrs returns the log attributes for the changes of the settings that hold an update back. before is nil on create.
-func gateAttrs(before, after Object) (attrs []any) {
+func gateAttrs(before, after cache.Object) (attrs []any) {
 	was, is := gatesOf(before), gatesOf(after)
 	var changes []any
 	for _, key := range append(protect.Keys(), window.Annotation, wavecheck.Annotation, daemonset.AnnotationPaused, daemonset.AnnotationUnreachable) {
@@ -40,7 +41,7 @@ func gateAttrs(before, after Object) (attrs []any) {
 }
 
 // gatesOf returns the annotations of a DaemonSet or Job, or the fleet's defaults as annotations; nil for other objects.
-func gatesOf(obj Object) map[string]string {
+func gatesOf(obj cache.Object) map[string]string {
 	if cm, ok := obj.(*corev1.ConfigMap); ok && cm.Namespace == protect.Namespace && cm.Name == protect.ConfigMap {
 		gates := map[string]string{}
 		for _, key := range protect.Keys() {

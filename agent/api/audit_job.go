@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
@@ -19,7 +20,7 @@ const maxAuditedText = 2048
 
 // jobAttrs returns the log attributes that show what a new Job runs, and where; nil for other objects. The Job of `picket each` exists
 // only for seconds, so the audit log is the only record. Unlike the arguments of an exec, these are no secret: viewers can read the Job.
-func jobAttrs(created Object) []any {
+func jobAttrs(created cache.Object) []any {
 	j, ok := created.(*batchv1.Job)
 	if !ok {
 		return nil

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/sys/chans"
 )
@@ -18,48 +19,30 @@ import (
 // replicationWait is how long a read waits for a change that is on its way from another host.
 const replicationWait = time.Second
 
-// await waits until done accepts the cached object, which is nil if there is none, or until the timeout. It returns that object.
-func (c *Cache) await(ctx context.Context, timeout time.Duration, gr schema.GroupResource, key objectKey, done func(Object) bool) Object {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for {
-		_, more := c.versionAndNextChange(gr)
-		cached, _ := c.Get(gr, key.namespace, key.name)
-		if done(cached) {
-			return cached
-		}
-		select {
-		case <-more:
-		case <-ctx.Done():
-			return cached
-		}
-	}
-}
-
 // awaitClusterObject returns a cluster-scoped object; nil if there is none. It waits briefly, because another door may just have created it.
-func awaitClusterObject(ctx context.Context, h *hostClient, gr schema.GroupResource, name string) Object {
-	return h.cache.await(ctx, replicationWait, gr, objectKey{name: name}, func(obj Object) bool {
+func awaitClusterObject(ctx context.Context, h *hostClient, gr schema.GroupResource, name string) cache.Object {
+	return h.cache.Await(ctx, replicationWait, gr, cache.Key{Name: name}, func(obj cache.Object) bool {
 		return obj != nil || h.podHosts == nil || h.cache.Len(corev1.Resource("nodes")) < 2
 	})
 }
 
 // awaitPodDeletion waits until the cache shows that a pod of another host is gone or, if that suffices, terminating.
-func (h *hostClient) awaitPodDeletion(ctx context.Context, pod Object, terminating bool) {
+func (h *hostClient) awaitPodDeletion(ctx context.Context, pod cache.Object, terminating bool) {
 	if h.podHosts == nil {
 		return
 	}
-	h.cache.await(ctx, remoteReadTimeout, corev1.Resource("pods"), objectKey{pod.GetNamespace(), pod.GetName()}, func(cached Object) bool {
+	h.cache.Await(ctx, remoteReadTimeout, corev1.Resource("pods"), cache.Key{Namespace: pod.GetNamespace(), Name: pod.GetName()}, func(cached cache.Object) bool {
 		return cached == nil || cached.GetUID() != pod.GetUID() || (terminating && cached.GetDeletionTimestamp() != nil)
 	})
 }
 
 // awaitPodProgress waits for the next report of a bare pod if its host has returned a later state than the known one, so that the next
 // list does not go back in time. fresh gets the resourceVersion of that report if it shows the same state.
-func (h *hostClient) awaitPodProgress(ctx context.Context, known, fresh Object) {
+func (h *hostClient) awaitPodProgress(ctx context.Context, known, fresh cache.Object) {
 	if h.podHosts == nil || metav1.GetControllerOf(known) != nil || hasSameProgress(known, fresh) {
 		return
 	}
-	cached := h.cache.await(ctx, replicationWait, corev1.Resource("pods"), objectKey{known.GetNamespace(), known.GetName()}, func(cached Object) bool {
+	cached := h.cache.Await(ctx, replicationWait, corev1.Resource("pods"), cache.Key{Namespace: known.GetNamespace(), Name: known.GetName()}, func(cached cache.Object) bool {
 		return cached == nil || cached.GetResourceVersion() != known.GetResourceVersion()
 	})
 	if cached != nil && hasSameProgress(cached, fresh) {
@@ -68,8 +51,8 @@ func (h *hostClient) awaitPodProgress(ctx context.Context, known, fresh Object) 
 }
 
 // hasSameProgress compares the metadata, phase and condition values of two copies of a pod.
-func hasSameProgress(a, b Object) bool {
-	progress := func(obj Object) []any {
+func hasSameProgress(a, b cache.Object) bool {
+	progress := func(obj cache.Object) []any {
 		pod := obj.(*corev1.Pod)
 		list := []any{pod.UID, pod.Generation, pod.Labels, pod.Annotations, pod.DeletionTimestamp != nil, pod.Status.Phase}
 		for _, c := range pod.Status.Conditions {
@@ -100,9 +83,9 @@ func (s *Server) awaitFleet(c *call) {
 func (s *Server) readsOnlyOwnHost(c *call) bool {
 	_, sel, err := c.listOptions()
 	if c.resource.Kind == manifest.KindNode {
-		return cmp.Or(c.name, sel.name) == s.node
+		return cmp.Or(c.name, sel.Name) == s.node
 	}
 	obj, _ := c.cachedObject(s.cache)
 	pod, found := obj.(*corev1.Pod)
-	return (found && pod.Spec.NodeName == s.node) || (err == nil && s.cache.sourceOf(sel) == localPodsKey)
+	return (found && pod.Spec.NodeName == s.node) || (err == nil && s.cache.SourceOf(sel) == cache.LocalPods)
 }

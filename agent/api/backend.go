@@ -6,53 +6,17 @@ import (
 	"net"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/plan/daemonset"
 )
-
-// Object is a typed API object with metadata. Once in the cache it must never be changed.
-type Object interface {
-	runtime.Object
-	metav1.Object
-}
-
-// Write is one change by a client, already decoded, patched, defaulted and validated.
-type Write struct {
-	Resource  schema.GroupResource // {"apps","daemonsets"}, {"","nodes"}, {"","pods"}, ...
-	Namespace string
-	Name      string
-	// Object is the new object; nil deletes, unless NodeChange is set.
-	Object Object
-	// NodeChange replaces Object if Pod writes its Node. The Backend validates it.
-	NodeChange *NodeChange
-	// Pod is the pod whose token made the request; nil for users. For a relayed request it has only the namespace, host and account.
-	Pod *corev1.Pod
-	// Create fails with AlreadyExists when the object exists.
-	Create bool
-	// ResourceVersion and UID are preconditions: unless empty, they must match the cached object, or the write fails with Conflict.
-	ResourceVersion string
-	UID             types.UID
-	// GracePeriodSeconds of a pod's deletion; nil uses the pod's own.
-	GracePeriodSeconds *int64
-	// Foreground keeps a deleted DaemonSet or Job in the cache, as terminating, until its pods are gone.
-	Foreground bool
-	// Undo is set if Object is a DaemonSet that returns to one of its revisions, including the contents of its ConfigMaps.
-	Undo bool
-	// Author is the name in the client's certificate or "unix-socket", for the audit log.
-	Author string
-	// DryRun checks everything and changes nothing.
-	DryRun bool
-}
 
 // Backend executes writes and gives access to containers. Errors that the client should see are of type apierrors.StatusError.
 type Backend interface {
 	// Write makes the change durable and visible in the cache before it returns. It returns the object as cached (for a deletion
 	// the last state), with the resourceVersion of the change.
-	Write(ctx context.Context, w Write) (Object, error)
+	Write(ctx context.Context, w cache.Write) (cache.Object, error)
 	// Logs copies a container's log to w until its end or, with Follow, until ctx ends. opts.Container exists in the pod.
 	Logs(ctx context.Context, pod *corev1.Pod, opts *corev1.PodLogOptions, w io.Writer) error
 	// Exec runs a command in a container. It returns the exit code, or an error when the command could not run.
@@ -65,7 +29,7 @@ type Backend interface {
 	Why(ctx context.Context, daemonSet types.NamespacedName) (*daemonset.Why, error)
 	// Usage measures this host. Depending on kind, it returns one NodeMetrics or a PodMetrics for each running pod. The caller owns the
 	// objects. It returns ErrNotMeasured until the first measurement is complete.
-	Usage(ctx context.Context, kind string) ([]Object, error)
+	Usage(ctx context.Context, kind string) ([]cache.Object, error)
 }
 
 // Exec is a command to run with its streams.

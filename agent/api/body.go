@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/picketd/picket/agent/api/internal/limit"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
@@ -97,10 +98,10 @@ func checkYAML(body []byte, limits decodelimit.Limits) error {
 }
 
 // targetObjectSize returns the encoded size of the object that an update or a patch changes, and 0 for other requests.
-func (c *call) targetObjectSize(cache *Cache) int {
+func (c *call) targetObjectSize(objects *cache.Cache) int {
 	if c.resource == nil || (c.verb != verbUpdate && c.verb != verbPatch) {
 		return 0
 	}
-	obj, _ := cache.Get(c.resource.storedAs().GroupResource(), c.namespace, c.name)
-	return entry{named: obj}.size()
+	obj, _ := objects.Get(c.resource.storedAs().GroupResource(), c.namespace, c.name)
+	return cache.SizeOf(obj)
 }

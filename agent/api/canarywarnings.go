@@ -6,6 +6,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/advice/nocanary"
 	"github.com/picketd/picket/internal/advice/timing"
 	"github.com/picketd/picket/internal/manifest"
@@ -13,7 +14,7 @@ import (
 )
 
 // canaryWarnings warns about an update that bypasses the waves or the automatic rollback of a DaemonSet. An undo does so on purpose.
-func canaryWarnings(cache *Cache, before Object, change objectChange) (warnings []string) {
+func canaryWarnings(cache *cache.Cache, before cache.Object, change objectChange) (warnings []string) {
 	if ds, ok := change.object.(*appsv1.DaemonSet); ok && !change.undo && nocanary.HasSafeguards(ds) {
 		return nocanary.OfUpdate(before.(*appsv1.DaemonSet), ds, cachedRevisions(cache, ds.Namespace), cachedNodes(cache))
 	}
@@ -30,7 +31,7 @@ func canaryWarnings(cache *Cache, before Object, change objectChange) (warnings 
 }
 
 // probeWarnings warns about the probes of a DaemonSet that are too slow for its soak time.
-func probeWarnings(cache *Cache, obj Object) (warnings []string) {
+func probeWarnings(cache *cache.Cache, obj cache.Object) (warnings []string) {
 	ds, ok := obj.(*appsv1.DaemonSet)
 	if !ok {
 		return nil
@@ -41,7 +42,7 @@ func probeWarnings(cache *Cache, obj Object) (warnings []string) {
 	return warnings
 }
 
-func fleetDefaults(cache *Cache) protect.Values {
+func fleetDefaults(cache *cache.Cache) protect.Values {
 	var data map[string]string
 	if cm, ok := cache.Get(corev1.Resource("configmaps"), protect.Namespace, protect.ConfigMap); ok {
 		data = cm.(*corev1.ConfigMap).Data
@@ -50,7 +51,7 @@ func fleetDefaults(cache *Cache) protect.Values {
 }
 
 // withFleetDefaults returns a DaemonSet with the defaults that a door is about to give it, and any other object as it is.
-func withFleetDefaults(cache *Cache, obj Object) Object {
+func withFleetDefaults(cache *cache.Cache, obj cache.Object) cache.Object {
 	ds, ok := obj.(*appsv1.DaemonSet)
 	if !ok || metav1.HasAnnotation(ds.ObjectMeta, protect.AnnotationCopy) {
 		return obj
@@ -62,7 +63,7 @@ func withFleetDefaults(cache *Cache, obj Object) Object {
 
 // watchReturns returns a function to call after the write of an object. It warns about the DaemonSets that a ConfigMap's earlier contents
 // have returned to an earlier revision. Only the store can compare the contents.
-func watchReturns(cache *Cache, obj Object) func() []string {
+func watchReturns(cache *cache.Cache, obj cache.Object) func() []string {
 	if _, ok := obj.(*corev1.ConfigMap); !ok {
 		return func() []string { return nil }
 	}
@@ -78,7 +79,7 @@ func watchReturns(cache *Cache, obj Object) func() []string {
 	}
 }
 
-func cachedRevisions(cache *Cache, namespace string) (revisions []*appsv1.ControllerRevision) {
+func cachedRevisions(cache *cache.Cache, namespace string) (revisions []*appsv1.ControllerRevision) {
 	for _, r := range cache.List(appsv1.Resource("controllerrevisions"), namespace, nil, nil) {
 		revisions = append(revisions, r.(*appsv1.ControllerRevision))
 	}
@@ -86,7 +87,7 @@ func cachedRevisions(cache *Cache, namespace string) (revisions []*appsv1.Contro
 }
 
 // configData returns the data of a ConfigMap or Secret; nil for other kinds.
-func configData(obj Object) []any {
+func configData(obj cache.Object) []any {
 	switch o := obj.(type) {
 	case *corev1.ConfigMap:
 		return []any{o.Data, o.BinaryData}

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -38,10 +39,10 @@ func (s *Server) serveChanges(w http.ResponseWriter, c *call) error {
 }
 
 // revisionInQuery returns the revision of a DaemonSet whose number is the value of a parameter.
-func (s *Server) revisionInQuery(c *call, ds Object, parameter string) (*appsv1.ControllerRevision, error) {
+func (s *Server) revisionInQuery(c *call, ds cache.Object, parameter string) (*appsv1.ControllerRevision, error) {
 	number := c.URL.Query().Get(parameter)
 	list := s.cache.List(appsv1.Resource("controllerrevisions"), ds.GetNamespace(), nil, nil)
-	i := slices.IndexFunc(list, func(o Object) bool {
+	i := slices.IndexFunc(list, func(o cache.Object) bool {
 		return metav1.IsControlledBy(o, ds) && strconv.FormatInt(o.(*appsv1.ControllerRevision).Revision, 10) == number
 	})
 	if i < 0 {

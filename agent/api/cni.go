@@ -1,12 +1,13 @@
 package api
 
 import (
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/advice/cnisetup"
 	"github.com/picketd/picket/internal/manifest/clustercidr"
 )
 
 // cniWarnings returns what the fleet lacks for a DaemonSet that installs a CNI plugin.
-func cniWarnings(cache *Cache, obj Object) (warnings []string) {
+func cniWarnings(cache *cache.Cache, obj cache.Object) (warnings []string) {
 	installer := cnisetup.Find(obj)
 	if installer == nil {
 		return nil

@@ -13,8 +13,8 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/jsonpath"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/metrics"
 )
 
@@ -116,7 +116,7 @@ func TestRequestsOfDaemons(t *testing.T) {
 }
 
 // changePodAndNamespace stores new versions of the pod and the namespace that the daemons read.
-func changePodAndNamespace(cache *api.Cache) *corev1.Pod {
+func changePodAndNamespace(cache *cache.Cache) *corev1.Pod {
 	annotations := map[string]string{"note": "hello"}
 	if old, ok := cache.Get(apitest.Pods, "default", "web-1"); ok {
 		annotations["previous"] = old.GetResourceVersion()

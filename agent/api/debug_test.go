@@ -12,18 +12,19 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // startsWhatIsMade has a host run the pods and ephemeral containers that are made on it, and the other ones hear of it.
 func startsWhatIsMade(t *testing.T, f *apitest.Fleet, node string) {
 	owner := f.Host(node)
 	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
-	owner.Backend.OnWrite = func(w api.Write) error {
+	owner.Backend.OnWrite = func(w cache.Write) error {
 		if w.Object == nil || w.DryRun {
 			return nil
 		}
 		go func() {
-			var made api.Object
+			var made cache.Object
 			eventually(t, "what was made is not there", func() (ok bool) {
 				made, ok = owner.Cache.Get(w.Resource, w.Namespace, w.Name)
 				return ok && (w.Create || made.GetResourceVersion() != w.ResourceVersion)

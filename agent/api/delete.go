@@ -16,6 +16,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 )
 
@@ -54,7 +55,7 @@ func (o *objectWriter) isUncachedNode(c *call) bool {
 }
 
 // manifestFileWarnings warns if an object was applied from a manifest file, which may recreate it.
-func manifestFileWarnings(obj Object) (warnings []string) {
+func manifestFileWarnings(obj cache.Object) (warnings []string) {
 	for _, m := range obj.GetManagedFields() {
 		if path, ok := strings.CutPrefix(m.Manager, "file:"); ok {
 			warnings = append(warnings, fmt.Sprintf("%s was applied from %s and will be recreated when its definition in that file changes: remove it "+
@@ -65,7 +66,7 @@ func manifestFileWarnings(obj Object) (warnings []string) {
 }
 
 // deleteObject deletes the object of the request. terminating reports that the object remains until it has stopped.
-func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last Object, terminating bool, err error) {
+func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last cache.Object, terminating bool, err error) {
 	before, err := c.cachedObject(o.cache)
 	if err != nil && !o.isUncachedNode(c) {
 		return nil, false, err
@@ -74,7 +75,7 @@ func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last Ob
 		o.pods.pruneBindings() // while the pod is in the cache, so that its name becomes free
 		return o.deleteRemote(c, node, before, opts)
 	}
-	write := Write{Name: c.name, GracePeriodSeconds: opts.GracePeriodSeconds, DryRun: len(opts.DryRun) > 0}
+	write := cache.Write{Name: c.name, GracePeriodSeconds: opts.GracePeriodSeconds, DryRun: len(opts.DryRun) > 0}
 	write.Foreground = ptr.Deref(opts.PropagationPolicy, "") == metav1.DeletePropagationForeground
 	if p := opts.Preconditions; p != nil {
 		write.UID, write.ResourceVersion = ptr.Deref(p.UID, ""), ptr.Deref(p.ResourceVersion, "")
@@ -125,16 +126,16 @@ func (o *objectWriter) deleteCollection(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.writeList(w, listMeta(o.cache.currentVersion()), slices.Values(removed))
+	return c.writeList(w, listMeta(o.cache.CurrentVersion()), slices.Values(removed))
 }
 
 // maxParallelDeletes bounds the parallel deletions of a collection. Deleting a remote pod waits for the network.
 const maxParallelDeletes = 8
 
 // deleteSelected deletes the selected objects. It continues after an error, such as an unreachable host.
-func (o *objectWriter) deleteSelected(c *call, sel selection, opts metav1.DeleteOptions) ([]Object, error) {
-	objects := o.cache.snapshot(sel.resource.GroupResource()).selectEntries(sel)
-	removed := make([]Object, len(objects))
+func (o *objectWriter) deleteSelected(c *call, sel cache.Selection, opts metav1.DeleteOptions) ([]cache.Object, error) {
+	objects := o.cache.Snapshot(sel.Resource).SelectEntries(sel)
+	removed := make([]cache.Object, len(objects))
 	var group errgroup.Group
 	group.SetLimit(maxParallelDeletes)
 	for i, obj := range objects {
@@ -150,7 +151,7 @@ func (o *objectWriter) deleteSelected(c *call, sel selection, opts metav1.Delete
 		})
 	}
 	err := group.Wait()
-	return slices.DeleteFunc(removed, func(obj Object) bool { return obj == nil }), err
+	return slices.DeleteFunc(removed, func(obj cache.Object) bool { return obj == nil }), err
 }
 
 // evict deletes a pod for `kubectl drain`. Disruption budgets are not enforced.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // A door forwards an update in every encoding that it accepts itself, both to a pod's host and to a newer host.
@@ -33,8 +34,8 @@ func TestForwardedUpdateInEveryEncoding(t *testing.T) {
 		}
 	})
 	door, owner := f.Host("host-01"), f.Host("host-02")
-	owner.Backend.OnWrite = func(w api.Write) error {
-		door.Cache.Set(w.Resource, w.Object.DeepCopyObject().(api.Object))
+	owner.Backend.OnWrite = func(w cache.Write) error {
+		door.Cache.Set(w.Resource, w.Object.DeepCopyObject().(cache.Object))
 		return nil
 	}
 	settings := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "newer", Namespace: "default", UID: "u"}}

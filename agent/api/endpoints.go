@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	discoveryv1 "k8s.io/api/discovery/v1"
+
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // AnnotationOmittedAddresses is the number of addresses of pods on other hosts that an Endpoints object, or the EndpointSlices of a Service,
@@ -19,14 +21,14 @@ const maxEndpointWarnings = 10
 func (r *resource) isEndpoints() bool { return r.Kind == "Endpoints" || r.Kind == "EndpointSlice" }
 
 // endpointWarnings returns a warning for each requested Service whose endpoints are incomplete.
-func (c *call) endpointWarnings(cache *Cache) []string {
+func (c *call) endpointWarnings(objects *cache.Cache) []string {
 	opts, sel, err := c.listOptions()
 	if err != nil || opts.Continue != "" {
 		return nil // the handler reports the error; the first page had the warnings
 	}
-	sel.name = cmp.Or(c.name, sel.name)
+	sel.Name = cmp.Or(c.name, sel.Name)
 	omitted := map[string]string{}
-	for obj := range iterObjects(cache.snapshot(c.resource.GroupResource()).selectEntries(sel)) {
+	for obj := range cache.IterObjects(objects.Snapshot(c.resource.GroupResource()).SelectEntries(sel)) {
 		if count := obj.GetAnnotations()[AnnotationOmittedAddresses]; count != "" {
 			omitted[obj.GetNamespace()+"/"+cmp.Or(obj.GetLabels()[discoveryv1.LabelServiceName], obj.GetName())] = count
 		}

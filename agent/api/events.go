@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/text/shortlist"
@@ -43,12 +44,12 @@ type fleetEvents struct {
 
 // hostsFor returns the other hosts that may have selected events: the host of the involved pod or node and the keeper, or else all.
 // In a large fleet it returns only the most likely hosts, and warns about that.
-func (e *fleetEvents) hostsFor(w http.ResponseWriter, c *call, sel selection) []string {
-	if e.fleet == nil || c.user.forwardedBy != "" || c.user.account != nil || sel.resource.GroupResource() != corev1.Resource("events") {
+func (e *fleetEvents) hostsFor(w http.ResponseWriter, c *call, sel cache.Selection) []string {
+	if e.fleet == nil || c.user.forwardedBy != "" || c.user.account != nil || sel.Resource != corev1.Resource("events") {
 		return nil
 	}
-	name, one := sel.fields.RequiresExactMatch("involvedObject.name")
-	if event, named := sel.fields.RequiresExactMatch("metadata.name"); named && !one && generatedEventName.MatchString(event) {
+	name, one := sel.Fields.RequiresExactMatch("involvedObject.name")
+	if event, named := sel.Fields.RequiresExactMatch("metadata.name"); named && !one && generatedEventName.MatchString(event) {
 		name = generatedEventName.ReplaceAllString(event, "") // perhaps a pod
 	}
 	if name != "" {
@@ -58,7 +59,7 @@ func (e *fleetEvents) hostsFor(w http.ResponseWriter, c *call, sel selection) []
 		}
 	}
 	var all []string
-	e.cache.snapshot(corev1.Resource("nodes")).entries.Ascend(func(node entry) bool {
+	e.cache.Snapshot(corev1.Resource("nodes")).Ascend("", cache.Key{}, func(node cache.Entry) bool {
 		if node.GetName() != e.node {
 			all = append(all, node.GetName())
 		}
@@ -74,12 +75,12 @@ func (e *fleetEvents) hostsFor(w http.ResponseWriter, c *call, sel selection) []
 }
 
 // likelyHosts returns the other doors, and then the hosts that have a problem with the selected object or are not ready.
-func (e *fleetEvents) likelyHosts(ctx context.Context, sel selection, name string) []string {
-	kind, _ := sel.fields.RequiresExactMatch("involvedObject.kind")
-	troubled := e.troubledHosts(ctx, kind, types.NamespacedName{Namespace: sel.namespace, Name: name})
+func (e *fleetEvents) likelyHosts(ctx context.Context, sel cache.Selection, name string) []string {
+	kind, _ := sel.Fields.RequiresExactMatch("involvedObject.kind")
+	troubled := e.troubledHosts(ctx, kind, types.NamespacedName{Namespace: sel.Namespace, Name: name})
 	var doors, notReady []string
-	e.cache.snapshot(corev1.Resource("nodes")).entries.Ascend(func(entry entry) bool {
-		switch node := entry.object().(*corev1.Node); {
+	e.cache.Snapshot(corev1.Resource("nodes")).Ascend("", cache.Key{}, func(entry cache.Entry) bool {
+		switch node := entry.Object().(*corev1.Node); {
 		case node.Annotations[wellknown.AnnotationDoor] == "true":
 			doors = append(doors, node.Name)
 		case statusof.Node(node, corev1.NodeReady).Status == corev1.ConditionFalse:
@@ -97,15 +98,15 @@ func (e *fleetEvents) likelyHosts(ctx context.Context, sel selection, name strin
 }
 
 // involvedHost returns the host of the pod or node with that name, if there is one.
-func (e *fleetEvents) involvedHost(sel selection, name string) (node string, known bool) {
-	switch kind, _ := sel.fields.RequiresExactMatch("involvedObject.kind"); kind {
+func (e *fleetEvents) involvedHost(sel cache.Selection, name string) (node string, known bool) {
+	switch kind, _ := sel.Fields.RequiresExactMatch("involvedObject.kind"); kind {
 	case "Node":
 		_, known = e.cache.Get(corev1.Resource("nodes"), "", name)
 		return name, known
 	case "Pod", "":
-		namespace, ok := sel.fields.RequiresExactMatch("involvedObject.namespace")
+		namespace, ok := sel.Fields.RequiresExactMatch("involvedObject.namespace")
 		if !ok {
-			namespace = sel.namespace
+			namespace = sel.Namespace
 		}
 		if pod, ok := e.cache.Get(corev1.Resource("pods"), namespace, name); ok {
 			return pod.(*corev1.Pod).Spec.NodeName, true
@@ -116,9 +117,9 @@ func (e *fleetEvents) involvedHost(sel selection, name string) (node string, kno
 
 // list lists the events of all hosts in one page, with a warning about unreachable hosts. The list gets a new resourceVersion, under which
 // e.lists records the other hosts' resourceVersions for a later watch.
-func (e *fleetEvents) list(w http.ResponseWriter, c *call, sel selection, nodes []string) error {
-	version := e.cache.nextVersion()
-	own := objectsOf(e.cache.snapshot(sel.resource.GroupResource()).selectEntries(sel))
+func (e *fleetEvents) list(w http.ResponseWriter, c *call, sel cache.Selection, nodes []string) error {
+	version := e.cache.NextVersion()
+	own := cache.ObjectsOf(e.cache.Snapshot(sel.Resource).SelectEntries(sel))
 	all, positions := e.collectFromHosts(w, c, nodes, own, version)
 	if len(nodes) <= maxWatchedHosts {
 		e.lists.add(version, positions)
@@ -127,7 +128,7 @@ func (e *fleetEvents) list(w http.ResponseWriter, c *call, sel selection, nodes 
 }
 
 // collectFromHosts adds the selected events of other hosts to own. It also returns the resourceVersion of each host's list.
-func (e *fleetEvents) collectFromHosts(w http.ResponseWriter, c *call, nodes []string, own []Object, version uint64) (all []Object, positions map[string]string) {
+func (e *fleetEvents) collectFromHosts(w http.ResponseWriter, c *call, nodes []string, own []cache.Object, version uint64) (all []cache.Object, positions map[string]string) {
 	all, positions = own, map[string]string{}
 	var (
 		mu       sync.Mutex
@@ -140,7 +141,7 @@ func (e *fleetEvents) collectFromHosts(w http.ResponseWriter, c *call, nodes []s
 			mu.Lock()
 			full := len(all) >= maxEvents
 			mu.Unlock()
-			var events []Object
+			var events []cache.Object
 			var at string
 			problem := fmt.Sprintf("there are more than %d events: narrow the request with -n, --for or --field-selector", maxEvents)
 			if !full {
@@ -165,7 +166,7 @@ func (e *fleetEvents) collectFromHosts(w http.ResponseWriter, c *call, nodes []s
 	}
 	slices.Sort(warnings)
 	response.Warn(w, warnings)
-	sortObjects(all)
+	cache.SortObjects(all)
 	return all, positions
 }
 
@@ -176,7 +177,7 @@ func hostNames(hosts []string) string {
 }
 
 // fetchFromHost returns the selected events of another host and the resourceVersion of its list, or an error message.
-func (e *fleetEvents) fetchFromHost(c *call, node string, version uint64) (events []Object, at, problem string) {
+func (e *fleetEvents) fetchFromHost(c *call, node string, version uint64) (events []cache.Object, at, problem string) {
 	if e.isUnreachable(node) {
 		return nil, "", "host is unreachable"
 	}
@@ -192,7 +193,7 @@ func (e *fleetEvents) fetchFromHost(c *call, node string, version uint64) (event
 	}
 	for i := range list.Items {
 		event := &list.Items[i]
-		event.ResourceVersion = formatVersion(version)
+		event.ResourceVersion = cache.FormatVersion(version)
 		events = append(events, event)
 	}
 	return events, list.ResourceVersion, ""
@@ -218,7 +219,7 @@ func (r *resource) storedField(field, value string) (string, string, error) {
 }
 
 // toServedVersion returns a cached object in the resource's API version.
-func (r *resource) toServedVersion(obj Object) Object {
+func (r *resource) toServedVersion(obj cache.Object) cache.Object {
 	e, ok := obj.(*corev1.Event)
 	if !ok || r.GroupVersion != eventsv1.SchemeGroupVersion {
 		return obj
@@ -236,7 +237,7 @@ func (r *resource) toServedVersion(obj Object) Object {
 }
 
 // toStoredVersion is the inverse of toServedVersion.
-func toStoredVersion(obj Object) Object {
+func toStoredVersion(obj cache.Object) cache.Object {
 	e, ok := obj.(*eventsv1.Event)
 	if !ok {
 		return obj

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 	"github.com/picketd/picket/internal/sys/chans"
 )
@@ -63,7 +64,7 @@ type hostEvent struct {
 
 // watch returns a channel with the events of other hosts until ctx is done, or nil if no host needs to be watched. It fails as expired
 // unless the watch starts at a recorded list, because the other hosts' positions are unknown otherwise.
-func (e *fleetEvents) watch(ctx context.Context, w http.ResponseWriter, c *call, sel selection, opts metav1.ListOptions) (<-chan hostEvent, error) {
+func (e *fleetEvents) watch(ctx context.Context, w http.ResponseWriter, c *call, sel cache.Selection, opts metav1.ListOptions) (<-chan hostEvent, error) {
 	nodes := e.hostsFor(w, c, sel)
 	if len(nodes) == 0 {
 		return nil, nil

@@ -21,6 +21,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/plan/daemonset"
@@ -301,7 +302,7 @@ func TestLogsFollowAnotherHost(t *testing.T) {
 func TestDeleteOnAnotherHost(t *testing.T) {
 	f := startFleet(t)
 	owner, door := f.Host("host-02"), f.Host("host-01")
-	owner.Backend.OnWrite = func(w api.Write) error {
+	owner.Backend.OnWrite = func(w cache.Write) error {
 		// The pod stops: for a while it is still there.
 		if w.Object == nil && w.Name == "web-2" && !w.DryRun {
 			obj, _ := owner.Cache.Get(w.Resource, w.Namespace, w.Name)
@@ -479,7 +480,7 @@ func TestDeleteNode(t *testing.T) {
 	if a := c.do("DELETE", "/api/v1/nodes/host-02", "application/json", `{"kind":"DeleteOptions","apiVersion":"v1","preconditions":{"uid":"another"}}`); a.code != 409 {
 		t.Errorf("with the wrong uid: %d %s", a.code, a.body)
 	}
-	h.Backend.OnWrite = func(w api.Write) error {
+	h.Backend.OnWrite = func(w cache.Write) error {
 		if w.Object != nil || w.Resource != apitest.Nodes || w.Name != "host-02" || w.Author != "alice" {
 			t.Errorf("the write is %+v", w)
 		}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -59,7 +60,7 @@ func (u *unreachableError) describePod(pod string) string {
 // hostClient sends requests to the other hosts of the fleet on behalf of the calling user.
 type hostClient struct {
 	fleet Fleet // nil: no other hosts
-	cache *Cache
+	cache *cache.Cache
 	door  func() bool                              // Options.Door
 	vouch func(node string, pod *corev1.Pod) error // Options.Vouch
 	// keeper is Options.Keeper.
@@ -74,7 +75,7 @@ type hostClient struct {
 }
 
 // remoteHost returns the host of a pod that runs on another host; "" for all other objects.
-func (h *hostClient) remoteHost(obj Object) string {
+func (h *hostClient) remoteHost(obj cache.Object) string {
 	pod, ok := obj.(*corev1.Pod)
 	if !ok || h.fleet == nil || pod.Spec.NodeName == h.node {
 		return ""

@@ -17,8 +17,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // request is what a client sends, as it is on the wire. Headers are whole lines.
@@ -104,7 +104,7 @@ func fuzzObjects(f testing.TB, h *apitest.Host) func() {
 				h.Cache.Delete(r, obj.GetNamespace(), obj.GetName())
 			}
 		}
-		h.Cache.Set(apitest.DaemonSets, ds.DeepCopyObject().(api.Object))
+		h.Cache.Set(apitest.DaemonSets, ds.DeepCopyObject().(cache.Object))
 		h.Cache.Set(apitest.Pods, pod.DeepCopy())
 		h.Cache.Set(apitest.ConfigMaps, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a"}, Data: map[string]string{"a": "b"}})
 	}

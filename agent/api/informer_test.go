@@ -21,11 +21,12 @@ import (
 	"k8s.io/client-go/kubernetes"
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/cache"
+	clientcache "k8s.io/client-go/tools/cache"
 	watchtools "k8s.io/client-go/tools/watch"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/testkit/polltest"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
@@ -43,7 +44,7 @@ type agent struct {
 	t       *testing.T
 	tls     *tls.Config
 	conns   chan net.Conn
-	objects *api.Cache
+	objects *cache.Cache
 	stop    func()
 
 	mu   sync.Mutex
@@ -73,11 +74,11 @@ func (a *agent) cut() {
 }
 
 // start serves what an agent knows; it gives out the next versions. Of an earlier one's history nothing is left.
-func (a *agent) start(versions func() uint64, known []api.Object) {
+func (a *agent) start(versions func() uint64, known []cache.Object) {
 	a.t.Helper()
 	a.objects = api.NewCache(versions)
 	for _, o := range known {
-		a.objects.Set(apitest.ConfigMaps, o.DeepCopyObject().(api.Object))
+		a.objects.Set(apitest.ConfigMaps, o.DeepCopyObject().(cache.Object))
 	}
 	server, err := api.New(api.Options{Cache: a.objects, Backend: &apitest.Backend{Cache: a.objects}, TLSConfig: a.tls})
 	if err != nil {
@@ -122,7 +123,7 @@ func (s *told) change(old, o any) {
 }
 
 func (s *told) remove(o any) {
-	if gone, ok := o.(cache.DeletedFinalStateUnknown); ok {
+	if gone, ok := o.(clientcache.DeletedFinalStateUnknown); ok {
 		o = gone.Obj
 	}
 	name := o.(*corev1.ConfigMap).Name
@@ -156,7 +157,7 @@ func TestInformer(t *testing.T) {
 		}
 		informer := newInformer(client.CoreV1().ConfigMaps(""), &corev1.ConfigMap{})
 		heard := &told{t: t, values: map[string]string{}, version: map[string]string{}}
-		_, err = informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
+		_, err = informer.AddEventHandler(clientcache.ResourceEventHandlerFuncs{
 			AddFunc: heard.set, UpdateFunc: heard.change, DeleteFunc: heard.remove,
 		})
 		if err != nil {
@@ -223,7 +224,7 @@ func followWithRetries(ctx context.Context, t *testing.T, client typedcorev1.Con
 		for _, cm := range list.Items {
 			values.Store(cm.Name, cm.Data["v"])
 		}
-		w, err := watchtools.NewRetryWatcherWithContext(ctx, list.ResourceVersion, &cache.ListWatch{
+		w, err := watchtools.NewRetryWatcherWithContext(ctx, list.ResourceVersion, &clientcache.ListWatch{
 			WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) { return client.Watch(ctx, o) },
 		})
 		if err != nil {
@@ -255,7 +256,7 @@ func TestPrometheusDiscovery(t *testing.T) {
 	namespaces := newInformer(core.Namespaces(), &corev1.Namespace{})
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	for _, informer := range []cache.SharedIndexInformer{nodes, pods, namespaces} {
+	for _, informer := range []clientcache.SharedIndexInformer{nodes, pods, namespaces} {
 		running.Go(func() { informer.RunWithContext(ctx) })
 	}
 	defer func() { cancel(); running.Wait() }()
@@ -273,7 +274,7 @@ type kindClient[L runtime.Object] interface {
 }
 
 // newInformer returns the informer that client-go's factory would create. The factory has all kinds, and takes minutes to compile.
-func newInformer[L runtime.Object](client kindClient[L], example runtime.Object) cache.SharedIndexInformer {
+func newInformer[L runtime.Object](client kindClient[L], example runtime.Object) clientcache.SharedIndexInformer {
 	list := func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) { return client.List(ctx, o) }
-	return cache.NewSharedIndexInformer(&cache.ListWatch{ListWithContextFunc: list, WatchFuncWithContext: client.Watch}, example, 0, nil)
+	return clientcache.NewSharedIndexInformer(&clientcache.ListWatch{ListWithContextFunc: list, WatchFuncWithContext: client.Watch}, example, 0, nil)
 }

@@ -6,6 +6,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -13,7 +14,7 @@ import (
 )
 
 // jobHostWarnings warns if a new Job matches no host, or matches hosts that it will skip.
-func jobHostWarnings(cache *Cache, obj Object) []string {
+func jobHostWarnings(cache *cache.Cache, obj cache.Object) []string {
 	if _, ok := obj.(*batchv1.Job); !ok {
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // Clients write Events, and Leases for leader election. One host, the keeper (Options.Keeper), holds both in memory for the fleet.
@@ -79,7 +80,7 @@ func (h *hostClient) forwardEvent(w http.ResponseWriter, c *call, keeper string)
 // writeEmptyLeaseList serves a list while the keeper is unavailable. Some clients list all kinds, and give up if one fails.
 func (h *hostClient) writeEmptyLeaseList(w http.ResponseWriter, c *call, why error) error {
 	response.Warn(w, []string{"Leases are not shown: " + why.Error()})
-	return c.writeList(w, listMeta(h.cache.currentVersion()), slices.Values([]Object(nil)))
+	return c.writeList(w, listMeta(h.cache.CurrentVersion()), slices.Values([]cache.Object(nil)))
 }
 
 // isNonKeeperResponse reports whether a status code shows that the target host is not the keeper.
@@ -101,7 +102,7 @@ func (h *hostClient) eventKeeper() string {
 var generatedEventName = regexp.MustCompile(`\.[0-9a-f]{16}$`)
 
 // findEvent looks for an event on the keeper and then, if an agent may have generated its name, on all other hosts.
-func (o *objectReader) findEvent(w http.ResponseWriter, c *call) (Object, error) {
+func (o *objectReader) findEvent(w http.ResponseWriter, c *call) (cache.Object, error) {
 	query := c.URL.Query()
 	query.Set("fieldSelector", "metadata.name="+c.name)
 	sel, err := newSelection(c.resource, c.namespace, "", query.Get("fieldSelector"))
@@ -112,13 +113,13 @@ func (o *objectReader) findEvent(w http.ResponseWriter, c *call) (Object, error)
 	one.Request = c.Clone(c.Context())
 	one.URL.RawQuery = query.Encode()
 	others, keeper := o.events.hostsFor(w, &one, sel), o.eventKeeper()
-	var found []Object
+	var found []cache.Object
 	if i := slices.Index(others, keeper); i >= 0 {
 		others = slices.Delete(others, i, i+1)
-		found, _ = o.events.collectFromHosts(w, &one, []string{keeper}, nil, o.cache.currentVersion())
+		found, _ = o.events.collectFromHosts(w, &one, []string{keeper}, nil, o.cache.CurrentVersion())
 	}
 	if len(found) == 0 && generatedEventName.MatchString(c.name) {
-		found, _ = o.events.collectFromHosts(w, &one, others, nil, o.cache.currentVersion())
+		found, _ = o.events.collectFromHosts(w, &one, others, nil, o.cache.CurrentVersion())
 	}
 	if len(found) == 0 {
 		return c.cachedObject(o.cache) // not found

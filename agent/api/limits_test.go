@@ -18,6 +18,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -145,7 +146,7 @@ func (c *closingConn) Close() error {
 func TestOneClientLeavesRoom(t *testing.T) {
 	h := apitest.Start(t)
 	free := make(chan struct{})
-	h.Backend.OnWrite = func(w api.Write) error {
+	h.Backend.OnWrite = func(w cache.Write) error {
 		if w.Author == "greedy" {
 			<-free
 		}

@@ -19,6 +19,7 @@ import (
 	"k8s.io/kube-openapi/pkg/validation/spec"
 	"sigs.k8s.io/structured-merge-diff/v6/fieldpath"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/restored"
 )
@@ -26,7 +27,7 @@ import (
 // Manage records manager in the managedFields of after as the owner of the fields that differ from before, which is nil on create. As in
 // Kubernetes, an existing object without managed fields gets none until the first server-side apply. Manage also defaults after, because
 // the writer owns the defaults too. The agent calls it for its own writes as well.
-func Manage(before, after Object, manager string) {
+func Manage(before, after cache.Object, manager string) {
 	switch after.(type) {
 	case *corev1.Event, *coordinationv1.Lease: // these are written frequently, by a single client
 		return
@@ -41,17 +42,17 @@ func Manage(before, after Object, manager string) {
 		if err != nil {
 			return
 		}
-		before = empty.(Object)
+		before = empty.(cache.Object)
 	}
 	if len(before.GetManagedFields()) == 0 && (manager == restored.ByRollback || manager == restored.ByUndo) { // the next manifest needs them
-		before = before.DeepCopyObject().(Object)
+		before = before.DeepCopyObject().(cache.Object)
 		Manage(nil, before, "before-first-apply")
 	}
 	fields.UpdateNoErrors(before, after, managerName(manager))
 }
 
 // isNoOpUpdate reports whether an update changes only the timestamps of the managed fields.
-func isNoOpUpdate(before, after Object) bool {
+func isNoOpUpdate(before, after cache.Object) bool {
 	was, now := before.GetManagedFields(), after.GetManagedFields()
 	if !slices.EqualFunc(was, now, func(a, b metav1.ManagedFieldsEntry) bool {
 		b.Time = a.Time

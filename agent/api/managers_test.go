@@ -11,12 +11,13 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 )
 
 // Every kind that can be written has its types.
 func TestManage(t *testing.T) {
-	for gvk, obj := range map[schema.GroupVersionKind]api.Object{
+	for gvk, obj := range map[schema.GroupVersionKind]cache.Object{
 		appsv1.SchemeGroupVersion.WithKind(manifest.KindDaemonSet): &appsv1.DaemonSet{Status: appsv1.DaemonSetStatus{NumberReady: 1}},
 		corev1.SchemeGroupVersion.WithKind(manifest.KindConfigMap): &corev1.ConfigMap{},
 		corev1.SchemeGroupVersion.WithKind(manifest.KindSecret):    &corev1.Secret{},

@@ -21,6 +21,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
@@ -89,7 +90,7 @@ func newTarget(t testing.TB) *target {
 	g.entries = entries(t, g.admin)
 	node, _ := h.Cache.Get(apitest.Nodes, "", "host-01")
 	objects := g.reset
-	g.reset = func() { objects(); h.Cache.Set(apitest.Nodes, node.DeepCopyObject().(api.Object)) }
+	g.reset = func() { objects(); h.Cache.Set(apitest.Nodes, node.DeepCopyObject().(cache.Object)) }
 	return g
 }
 
@@ -270,7 +271,7 @@ func testConcurrentLargeBodies(t *testing.T) {
 	const requests = 20 // their bodies exceed a client's share
 	h := startOnPipes(t)
 	entered, proceed := make(chan struct{}, requests), make(chan struct{})
-	h.Backend.OnWrite = func(w api.Write) error {
+	h.Backend.OnWrite = func(w cache.Write) error {
 		if w.Author == "greedy" {
 			entered <- struct{}{}
 			<-proceed

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 )
 
@@ -158,7 +159,7 @@ func TestPlaceKeepsManagersAndManifests(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var before api.Object
+		var before cache.Object
 		if current != nil {
 			before = current
 		}

@@ -8,6 +8,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 )
 
@@ -54,7 +55,7 @@ func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *
 		written.SetResourceVersion(known.GetResourceVersion())
 		manifest.Default(written)
 		if !c.dryRun {
-			written, err = o.waitForCache(c, written, func(cached Object) bool { return hasSameContent(cached, written) })
+			written, err = o.waitForCache(c, written, func(cached cache.Object) bool { return hasSameContent(cached, written) })
 			if err != nil {
 				return err
 			}
@@ -67,9 +68,9 @@ func (o *objectWriter) updateOnNewerHost(w http.ResponseWriter, c *call, newer *
 }
 
 // hasSameContent compares two hosts' copies of an object, ignoring status, managed fields and resourceVersion.
-func hasSameContent(a, b Object) bool {
-	a, b = a.DeepCopyObject().(Object), b.DeepCopyObject().(Object)
-	for _, o := range []Object{a, b} {
+func hasSameContent(a, b cache.Object) bool {
+	a, b = a.DeepCopyObject().(cache.Object), b.DeepCopyObject().(cache.Object)
+	for _, o := range []cache.Object{a, b} {
 		o.SetResourceVersion("")
 		o.SetManagedFields(nil)
 		copyStatus(o, nil)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // An object with fields that a host does not know is changed by one that knows them, in the name of the user; without such a host it stays.
@@ -35,8 +36,8 @@ func TestChangeThroughANewerHost(t *testing.T) {
 		})
 	}
 	newer := f.Host("host-02")
-	newer.Backend.OnWrite = func(w api.Write) error { // host-01 hears of it
-		f.Host("host-01").Cache.Set(apitest.ConfigMaps, w.Object.DeepCopyObject().(api.Object))
+	newer.Backend.OnWrite = func(w cache.Write) error { // host-01 hears of it
+		f.Host("host-01").Cache.Set(apitest.ConfigMaps, w.Object.DeepCopyObject().(cache.Object))
 		return nil
 	}
 	k := f.Host("host-01").Kubectl(t, "alice", apitest.Admins)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/placement"
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/overrides"
@@ -54,7 +55,7 @@ type podCreator struct {
 	*hostClient
 
 	mu      sync.Mutex
-	pending map[objectKey]pendingPod
+	pending map[cache.Key]pendingPod
 }
 
 // pendingPod is a pod that is being created, or that may exist on its host although it is not in the cache.
@@ -64,7 +65,7 @@ type pendingPod struct {
 }
 
 // create creates a pod, and first selects its host if it has none. local creates the pod on this host.
-func (p *podCreator) create(w http.ResponseWriter, c *call, pod *corev1.Pod, local func() (Object, error)) (Object, error) {
+func (p *podCreator) create(w http.ResponseWriter, c *call, pod *corev1.Pod, local func() (cache.Object, error)) (cache.Object, error) {
 	if c.user.forwardedBy != "" && pod.Spec.NodeName == p.node {
 		return local()
 	}
@@ -76,7 +77,7 @@ func (p *podCreator) create(w http.ResponseWriter, c *call, pod *corev1.Pod, loc
 		pod.Spec.ImagePullSecrets = slices.Clone(account.(*corev1.ServiceAccount).ImagePullSecrets)
 	}
 	if p.isDoor() && !c.dryRun {
-		p.cache.snapshot(c.resource.GroupResource()) // starts the history, so that a watch can begin at the new pod's resourceVersion
+		p.cache.Snapshot(c.resource.GroupResource()) // starts the history, so that a watch can begin at the new pod's resourceVersion
 	}
 	likely, previous, err := p.reserve(c, pod)
 	if err != nil {
@@ -99,7 +100,7 @@ func (p *podCreator) create(w http.ResponseWriter, c *call, pod *corev1.Pod, loc
 	u, unanswered := errors.AsType[*unreachableError](err)
 	switch {
 	case c.dryRun:
-	case p.isCached(objectKey{pod.Namespace, pod.Name}):
+	case p.isCached(cache.Key{Namespace: pod.Namespace, Name: pod.Name}):
 		next = time.Time{}
 	case unanswered, err == nil, apierrors.IsAlreadyExists(err):
 		next = time.Now().Add(unansweredFor)
@@ -117,7 +118,7 @@ func (p *podCreator) reserve(c *call, pod *corev1.Pod) (likely []string, previou
 	p.pruneBindings()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	key := objectKey{pod.Namespace, pod.Name}
+	key := cache.Key{Namespace: pod.Namespace, Name: pod.Name}
 	earlier, repeated := p.pending[key]
 	switch {
 	case p.isCached(key):
@@ -148,7 +149,7 @@ func (p *podCreator) reserve(c *call, pod *corev1.Pod) (likely []string, previou
 func (p *podCreator) pruneBindings() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.pending, func(key objectKey, e pendingPod) bool {
+	maps.DeleteFunc(p.pending, func(key cache.Key, e pendingPod) bool {
 		return !e.expires.IsZero() && (time.Now().After(e.expires) || p.isCached(key) || p.nodeNamed(e.pod.Spec.NodeName) == nil)
 	})
 }
@@ -157,7 +158,7 @@ func (p *podCreator) pruneBindings() {
 func (p *podCreator) release(pod *corev1.Pod, expires time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	key := objectKey{pod.Namespace, pod.Name}
+	key := cache.Key{Namespace: pod.Namespace, Name: pod.Name}
 	if expires.IsZero() || len(p.pending) > maxUnanswered {
 		delete(p.pending, key)
 	} else {
@@ -165,8 +166,8 @@ func (p *podCreator) release(pod *corev1.Pod, expires time.Time) {
 	}
 }
 
-func (p *podCreator) isCached(pod objectKey) bool {
-	_, cached := p.cache.Get(corev1.Resource("pods"), pod.namespace, pod.name)
+func (p *podCreator) isCached(pod cache.Key) bool {
+	_, cached := p.cache.Get(corev1.Resource("pods"), pod.Namespace, pod.Name)
 	return cached
 }
 
@@ -178,7 +179,7 @@ func (p *podCreator) nodeNamed(name string) *corev1.Node {
 
 // hostNames lists the hosts without building their Nodes.
 func (p *podCreator) hostNames() (names []string) {
-	p.cache.snapshot(corev1.Resource("nodes")).ascend("", objectKey{}, func(e entry) bool {
+	p.cache.Snapshot(corev1.Resource("nodes")).Ascend("", cache.Key{}, func(e cache.Entry) bool {
 		names = append(names, e.GetName())
 		return true
 	})
@@ -188,7 +189,7 @@ func (p *podCreator) hostNames() (names []string) {
 // placementFleet returns the fleet as this host knows it. The caller holds the lock while it uses the result.
 func (p *podCreator) placementFleet() placement.Fleet {
 	barePods := sync.OnceValue(p.barePodsByHost)
-	daemonSets := sync.OnceValue(func() []Object { return p.cache.Stored(appsv1.Resource("daemonsets")) })
+	daemonSets := sync.OnceValue(func() []cache.Object { return p.cache.Stored(appsv1.Resource("daemonsets")) })
 	rendered := variantPods{}
 	return placement.Fleet{
 		Node: p.nodeNamed,
@@ -233,12 +234,12 @@ func (v variantPods) get(ds *appsv1.DaemonSet, override int) *corev1.Pod {
 // barePodsByHost returns the bare pods that are pending or have not ended. Terminating pods do not count, because a new pod cannot wait
 // for them: it would be rejected.
 func (p *podCreator) barePodsByHost() map[string][]*corev1.Pod {
-	all := map[objectKey]*corev1.Pod{}
+	all := map[cache.Key]*corev1.Pod{}
 	for key, e := range p.pending {
 		all[key] = e.pod
 	}
 	for _, obj := range p.cache.Stored(corev1.Resource("pods")) {
-		all[objectKey{obj.GetNamespace(), obj.GetName()}] = obj.(*corev1.Pod)
+		all[cache.Key{Namespace: obj.GetNamespace(), Name: obj.GetName()}] = obj.(*corev1.Pod)
 	}
 	byHost := map[string][]*corev1.Pod{}
 	for _, pod := range all {
@@ -298,7 +299,7 @@ func (p *podCreator) prepareRemote(c *call, pod *corev1.Pod) error {
 }
 
 // createRemote creates a pod on another host and waits until it is in the cache.
-func (p *podCreator) createRemote(w http.ResponseWriter, c *call, pod *corev1.Pod) (Object, error) {
+func (p *podCreator) createRemote(w http.ResponseWriter, c *call, pod *corev1.Pod) (cache.Object, error) {
 	node, query := pod.Spec.NodeName, c.URL.Query()
 	query.Del("force") // of a server-side apply
 	q := hostRequest{method: http.MethodPost, path: "/api/v1/namespaces/" + c.namespace + "/pods", query: query, body: pod, timeout: remoteWriteTimeout}
@@ -315,7 +316,7 @@ func (p *podCreator) createRemote(w http.ResponseWriter, c *call, pod *corev1.Po
 		return written, err
 	}
 	// The status must be that of the resourceVersion, or a watch from it would miss the changes in between.
-	return p.waitForCache(c, written, func(cached Object) bool { copyStatus(written, cached); return true })
+	return p.waitForCache(c, written, func(cached cache.Object) bool { copyStatus(written, cached); return true })
 }
 
 // awaitWrites waits until this host has the objects that the forwarding door had when it accepted the request.

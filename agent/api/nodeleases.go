@@ -9,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
@@ -36,20 +37,20 @@ func (o *objectReader) serveNodeLeases(w http.ResponseWriter, c *call) error {
 		if err != nil {
 			return err
 		}
-		var leases []Object
+		var leases []cache.Object
 		for _, node := range o.cache.List(nodes, "", nil, nil) {
-			if lease := o.nodeLease(node.(*corev1.Node)); sel.matches(lease) {
+			if lease := o.nodeLease(node.(*corev1.Node)); sel.Matches(lease) {
 				leases = append(leases, lease)
 			}
 		}
-		return c.writeList(w, listMeta(o.cache.currentVersion()), slices.Values(leases))
+		return c.writeList(w, listMeta(o.cache.CurrentVersion()), slices.Values(leases))
 	}
 	return apierrors.NewMethodNotSupported(c.resource.GroupResource(), c.verb)
 }
 
 // nodeLease returns a Lease whose renewTime is now, or the time when this host lost contact with the node. It has no renewTime if that
 // time is unknown.
-func (o *objectReader) nodeLease(node *corev1.Node) Object {
+func (o *objectReader) nodeLease(node *corev1.Node) cache.Object {
 	lease := &coordinationv1.Lease{
 		TypeMeta: metav1.TypeMeta{APIVersion: coordinationv1.SchemeGroupVersion.String(), Kind: "Lease"},
 		ObjectMeta: metav1.ObjectMeta{

@@ -11,6 +11,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/project"
@@ -22,7 +23,7 @@ const annotationRestartedAt = "kubectl.kubernetes.io/restartedAt"
 
 // operatorRefusal returns why an operator may not make an update, or "" if it is allowed. Operators may change labels and annotations,
 // cordon a node, restart a DaemonSet, and roll its template back to one of its revisions.
-func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
+func (o *objectWriter) operatorRefusal(before, after cache.Object) (refused string) {
 	if changesLastApplied(before.GetAnnotations(), after.GetAnnotations()) {
 		return "operators may not change the last applied configuration (" + corev1.LastAppliedConfigAnnotation + ")"
 	}
@@ -30,7 +31,7 @@ func (o *objectWriter) operatorRefusal(before, after Object) (refused string) {
 	case *corev1.Event, *coordinationv1.Lease:
 		return "" // these do not affect the fleet
 	}
-	rest := after.DeepCopyObject().(Object)
+	rest := after.DeepCopyObject().(cache.Object)
 	rest.SetLabels(before.GetLabels())
 	rest.SetAnnotations(before.GetAnnotations())
 	rest.SetManagedFields(before.GetManagedFields())
@@ -76,7 +77,7 @@ var (
 )
 
 // changedOwner returns one of ownerLabels and ownerAnnotations that an update adds, changes or removes, or "".
-func changedOwner(before, after Object) string {
+func changedOwner(before, after cache.Object) string {
 	return cmp.Or(changedKey(ownerLabels, before.GetLabels(), after.GetLabels()), changedKey(ownerAnnotations, before.GetAnnotations(), after.GetAnnotations()))
 }
 

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // writeOptions are the query parameters that create, update and patch share. dryRun is a field of call.
@@ -71,7 +72,7 @@ func (c *call) patchOptions(patch types.PatchType) (writeOptions, error) {
 }
 
 // listOptions parses the parameters and selectors of a list, watch or deletecollection.
-func (c *call) listOptions() (o metav1.ListOptions, sel selection, err error) {
+func (c *call) listOptions() (o metav1.ListOptions, sel cache.Selection, err error) {
 	q := c.URL.Query()
 	if err := metav1.Convert_url_Values_To_v1_ListOptions(&q, &o, nil); err != nil {
 		return o, sel, apierrors.NewBadRequest(err.Error())
@@ -85,7 +86,7 @@ func (c *call) listOptions() (o metav1.ListOptions, sel selection, err error) {
 		return o, sel, invalidOptions("ListOptions", errs)
 	}
 	sel, err = newSelection(c.resource, c.namespace, o.LabelSelector, o.FieldSelector)
-	sel.only = c.only
+	sel.Only = c.only
 	return o, sel, err
 }
 

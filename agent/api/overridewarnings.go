@@ -3,12 +3,13 @@ package api
 import (
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/advice/overridecheck"
 	"github.com/picketd/picket/internal/manifest"
 )
 
 // overrideWarnings compares the overrides of a DaemonSet or Job with the fleet's Nodes. before is nil on create.
-func overrideWarnings(cache *Cache, before, after Object) (warnings []string) {
+func overrideWarnings(cache *cache.Cache, before, after cache.Object) (warnings []string) {
 	old, _ := manifest.Workload(before)
 	ds, ok := manifest.Workload(after)
 	if !ok || !overridecheck.Applies(old, ds) {
@@ -20,7 +21,7 @@ func overrideWarnings(cache *Cache, before, after Object) (warnings []string) {
 	return warnings
 }
 
-func cachedNodes(cache *Cache) (nodes []*corev1.Node) {
+func cachedNodes(cache *cache.Cache) (nodes []*corev1.Node) {
 	for _, node := range cache.List(corev1.Resource("nodes"), "", nil, nil) {
 		nodes = append(nodes, node.(*corev1.Node))
 	}

@@ -19,6 +19,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 	"github.com/picketd/picket/internal/spec/directives"
 )
@@ -60,12 +61,12 @@ func (o *objectWriter) patch(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	return o.updateWithRetry(w, c, func(current Object) (objectChange, error) {
+	return o.updateWithRetry(w, c, func(current cache.Object) (objectChange, error) {
 		after, warnings, err := patchObject(c, opts, current, patchBody{body, slices.Clone(problems)}, patchers[kind])
 		if err != nil {
 			return objectChange{}, err
 		}
-		change := objectChange{object: after, requested: after.DeepCopyObject().(Object), warnings: warnings, strategic: kind == types.StrategicMergePatchType}
+		change := objectChange{object: after, requested: after.DeepCopyObject().(cache.Object), warnings: warnings, strategic: kind == types.StrategicMergePatchType}
 		err = o.managePatch(c, c.fieldManager(opts), current, &change, body)
 		return change, err
 	})
@@ -109,7 +110,7 @@ func errPatch(patch []byte, err error) error {
 }
 
 // patchObject returns a patched copy of an object.
-func patchObject(c *call, opts writeOptions, current Object, body patchBody, apply patchFunc) (Object, []string, error) {
+func patchObject(c *call, opts writeOptions, current cache.Object, body patchBody, apply patchFunc) (cache.Object, []string, error) {
 	known := c.resource.toServedVersion(current)
 	before, err := json.Marshal(known)
 	if err != nil {
@@ -167,7 +168,7 @@ func warningsOf(problems []error) []string {
 }
 
 // patchFunc patches a JSON document; like is an object of its type.
-type patchFunc func(doc, patch []byte, like Object) ([]byte, error)
+type patchFunc func(doc, patch []byte, like cache.Object) ([]byte, error)
 
 // patchers are the supported patch types. Server-side apply is not a patch of a document and has its own code (apply.go).
 var patchers = map[types.PatchType]patchFunc{
@@ -177,7 +178,7 @@ var patchers = map[types.PatchType]patchFunc{
 	types.ApplyYAMLPatchType:      nil,
 }
 
-func applyJSONPatch(doc, body []byte, _ Object) ([]byte, error) {
+func applyJSONPatch(doc, body []byte, _ cache.Object) ([]byte, error) {
 	operations, err := jsonpatch.DecodePatch(body)
 	if err != nil {
 		return nil, apierrors.NewBadRequest(err.Error())
@@ -192,7 +193,7 @@ func applyJSONPatch(doc, body []byte, _ Object) ([]byte, error) {
 	return out, nil
 }
 
-func applyMergePatch(doc, body []byte, _ Object) ([]byte, error) {
+func applyMergePatch(doc, body []byte, _ cache.Object) ([]byte, error) {
 	out, err := recoverPatch(func() ([]byte, error) { return jsonpatch.MergePatch(doc, body) })
 	if err != nil {
 		return nil, apierrors.NewBadRequest(err.Error())
@@ -200,7 +201,7 @@ func applyMergePatch(doc, body []byte, _ Object) ([]byte, error) {
 	return out, nil
 }
 
-func applyStrategicPatch(doc, body []byte, like Object) ([]byte, error) {
+func applyStrategicPatch(doc, body []byte, like cache.Object) ([]byte, error) {
 	out, err := recoverPatch(func() ([]byte, error) { return strategicpatch.StrategicMergePatch(doc, body, like) })
 	if err != nil {
 		return nil, apierrors.NewBadRequest(err.Error())

@@ -13,19 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 )
-
-// NodeChange is a pod's write of its own Node.
-type NodeChange struct {
-	// Conditions and Annotations are added or replaced.
-	Conditions  []corev1.NodeCondition
-	Annotations map[string]string
-	// RemovedConditions and RemovedAnnotations are removed if the pod's daemon has written them.
-	RemovedConditions, RemovedAnnotations []string
-	// Applier identifies a server-side apply by its field manager and subresource; "" for other writes. Conditions and Annotations then
-	// replace those of the previous apply.
-	Applier string
-}
 
 // podWriter serves the writes that the ceiling allows a pod: Events, its own Node and, on the keeper, Leases.
 type podWriter struct {
@@ -75,7 +64,7 @@ func (p podWriter) serve(w http.ResponseWriter, c *call) error {
 // nodeEdit is a decoded update, patch or apply.
 type nodeEdit struct {
 	// result returns the Node that the client asks for, and warnings about the request.
-	result  func(current Object) (Object, []string, error)
+	result  func(current cache.Object) (cache.Object, []string, error)
 	applied *corev1.Node // the manifest of an apply; nil for other requests
 	manager string       // of an apply
 }
@@ -110,7 +99,7 @@ func (p podWriter) writeNode(w http.ResponseWriter, c *call) error {
 			return c.errForbidden(aboveCeiling + "a pod may change only the conditions and annotations of its Node, not " + field)
 		}
 		change := edit.change(c, before.(*corev1.Node), after.(*corev1.Node))
-		written, err := p.objects.backend.Write(c.Context(), Write{
+		written, err := p.objects.backend.Write(c.Context(), cache.Write{
 			Resource: c.resource.GroupResource(), Name: c.name, NodeChange: change, Pod: c.user.pod(),
 			ResourceVersion: before.GetResourceVersion(), Author: c.user.name, DryRun: c.dryRun,
 		})
@@ -120,7 +109,7 @@ func (p podWriter) writeNode(w http.ResponseWriter, c *call) error {
 		if err != nil {
 			return err
 		}
-		response.Warn(w, append(warnings, change.warnings(written.(*corev1.Node))...))
+		response.Warn(w, append(warnings, nodeChangeWarnings(change, written.(*corev1.Node))...))
 		return c.writeObject(w, http.StatusOK, written)
 	}
 }
@@ -135,8 +124,8 @@ func (p podWriter) decodeEdit(w http.ResponseWriter, c *call) (nodeEdit, error) 
 		if err != nil {
 			return nodeEdit{}, err
 		}
-		return nodeEdit{result: func(Object) (Object, []string, error) {
-			return obj.DeepCopyObject().(Object), slices.Clone(warnings), nil
+		return nodeEdit{result: func(cache.Object) (cache.Object, []string, error) {
+			return obj.DeepCopyObject().(cache.Object), slices.Clone(warnings), nil
 		}}, nil
 	}
 	kind, opts, body, err := c.readPatch(w)
@@ -152,7 +141,7 @@ func (p podWriter) decodeEdit(w http.ResponseWriter, c *call) (nodeEdit, error) 
 		kind, edit.manager = types.StrategicMergePatchType, opts.manager
 	}
 	problems, err := checkPatch(kind, body)
-	edit.result = func(current Object) (Object, []string, error) {
+	edit.result = func(current cache.Object) (cache.Object, []string, error) {
 		return patchObject(c, opts, current, patchBody{body, slices.Clone(problems)}, patchers[kind])
 	}
 	return edit, err
@@ -201,15 +190,15 @@ func equalJSON(a, b any) bool {
 }
 
 // change returns the differences between two Nodes or, for an apply, the content of its manifest.
-func (e nodeEdit) change(c *call, before, after *corev1.Node) *NodeChange {
+func (e nodeEdit) change(c *call, before, after *corev1.Node) *cache.NodeChange {
 	if e.applied != nil {
-		change := &NodeChange{Annotations: e.applied.Annotations, Applier: c.resourceName() + " " + e.manager}
+		change := &cache.NodeChange{Annotations: e.applied.Annotations, Applier: c.resourceName() + " " + e.manager}
 		if c.sub != nil {
 			change.Conditions = e.applied.Status.Conditions
 		}
 		return change
 	}
-	change := &NodeChange{Annotations: map[string]string{}}
+	change := &cache.NodeChange{Annotations: map[string]string{}}
 	for key, value := range after.Annotations {
 		if old, ok := before.Annotations[key]; !ok || old != value {
 			change.Annotations[key] = value
@@ -240,8 +229,8 @@ func findCondition(node *corev1.Node, kind corev1.NodeConditionType) *corev1.Nod
 	return nil
 }
 
-// warnings lists the parts of a change that the resulting Node does not show.
-func (n *NodeChange) warnings(result *corev1.Node) (list []string) {
+// nodeChangeWarnings lists the parts of a change that the resulting Node does not show.
+func nodeChangeWarnings(n *cache.NodeChange, result *corev1.Node) (list []string) {
 	for _, key := range slices.Sorted(maps.Keys(n.Annotations)) {
 		if result.Annotations[key] != n.Annotations[key] {
 			list = append(list, fmt.Sprintf("annotation %s was not changed, because a user has set it", key))

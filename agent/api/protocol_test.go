@@ -21,6 +21,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 const (
@@ -342,10 +343,10 @@ func TestPatchIsTriedAgain(t *testing.T) {
 	var h *apitest.Host
 	h, _ = start(t)
 	c := newClient(t, h, "alice", apitest.Admins)
-	h.Backend.OnWrite = func(w api.Write) error {
+	h.Backend.OnWrite = func(w cache.Write) error {
 		if races--; races >= 0 && w.Name == "web" {
 			obj, _ := h.Cache.Get(apitest.DaemonSets, "default", "web")
-			moved := obj.DeepCopyObject().(api.Object)
+			moved := obj.DeepCopyObject().(cache.Object)
 			race++
 			moved.SetAnnotations(map[string]string{"race": fmt.Sprint(race)})
 			h.Cache.Set(apitest.DaemonSets, moved)
@@ -459,11 +460,11 @@ func TestPagesOfAForgottenState(t *testing.T) {
 func TestPanicIsAStatus(t *testing.T) {
 	h := apitest.Start(t)
 	c := newClient(t, h, "alice", apitest.Admins)
-	h.Backend.OnWrite = func(api.Write) error { panic("boom") }
+	h.Backend.OnWrite = func(cache.Write) error { panic("boom") }
 	if a := c.do("POST", inDefault+"/configmaps", "application/json", `{"metadata":{"name":"a"}}`); a.code != 500 || a.status.Reason != "InternalError" {
 		t.Errorf("%d %s", a.code, a.body)
 	}
-	h.Backend.OnWrite = func(api.Write) error { return errors.New("disk full") }
+	h.Backend.OnWrite = func(cache.Write) error { return errors.New("disk full") }
 	if a := c.do("POST", inDefault+"/configmaps", "application/json", `{"metadata":{"name":"a"}}`); a.code != 500 || a.status.Message != "Internal error occurred: disk full" {
 		t.Errorf("%d %s", a.code, a.body)
 	}

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // objectReader serves gets, lists and watches from the Cache, and from other hosts for their pods and events.
@@ -23,7 +24,7 @@ type objectReader struct {
 }
 
 // cachedObject returns the requested object from the cache.
-func (c *call) cachedObject(cache *Cache) (Object, error) {
+func (c *call) cachedObject(cache *cache.Cache) (cache.Object, error) {
 	obj, ok := cache.Get(c.resource.storedAs().GroupResource(), c.namespace, c.name)
 	if !ok {
 		return nil, apierrors.NewNotFound(c.resource.GroupResource(), c.name)
@@ -69,9 +70,9 @@ type continueToken struct {
 	Remaining int64 `json:"left,omitempty"`
 }
 
-func (p continueToken) lastKey() objectKey {
+func (p continueToken) lastKey() cache.Key {
 	namespace, name, _ := strings.Cut(p.Start, "/")
-	return objectKey{namespace, name}
+	return cache.Key{Namespace: namespace, Name: name}
 }
 
 func (p continueToken) encode() string {
@@ -102,30 +103,30 @@ func (o *objectReader) list(w http.ResponseWriter, c *call) error {
 	if others := o.events.hostsFor(w, c, sel); len(others) > 0 && opts.Continue == "" {
 		return o.events.list(w, c, sel, others)
 	}
-	state, from, err := o.snapshotForList(o.cache.sourceOf(sel), opts)
+	state, from, err := o.snapshotForList(o.cache.SourceOf(sel), opts)
 	if err != nil {
 		return err
 	}
-	entries, more := state.page(sel, from.lastKey(), int(opts.Limit))
-	meta := listMeta(state.version)
+	entries, more := state.Page(sel, from.lastKey(), int(opts.Limit))
+	meta := listMeta(state.Version)
 	if more {
 		last := entries[len(entries)-1]
-		next := continueToken{APIVersion: "meta.k8s.io/v1", Version: state.version, Start: last.GetNamespace() + "/" + last.GetName()}
-		if sel.isEmpty() {
+		next := continueToken{APIVersion: "meta.k8s.io/v1", Version: state.Version, Start: last.GetNamespace() + "/" + last.GetName()}
+		if sel.IsEmpty() {
 			if from.Remaining == 0 {
-				from.Remaining = state.count(sel.namespace, from.lastKey())
+				from.Remaining = state.Count(sel.Namespace, from.lastKey())
 			}
 			next.Remaining = from.Remaining - int64(len(entries))
 			meta.RemainingItemCount = &next.Remaining
 		}
 		meta.Continue = next.encode()
 	}
-	return c.writeList(w, meta, iterObjects(entries))
+	return c.writeList(w, meta, cache.IterObjects(entries))
 }
 
 // snapshotForList returns the snapshot to list and the start of the page. All pages use the snapshot of the first page, so that a watch
 // from its version misses nothing.
-func (o *objectReader) snapshotForList(gr schema.GroupResource, opts metav1.ListOptions) (state snapshot, from continueToken, err error) {
+func (o *objectReader) snapshotForList(gr schema.GroupResource, opts metav1.ListOptions) (state cache.Snapshot, from continueToken, err error) {
 	wanted, err := parseVersion(opts.ResourceVersion)
 	if err != nil {
 		return state, from, err
@@ -137,30 +138,30 @@ func (o *objectReader) snapshotForList(gr schema.GroupResource, opts metav1.List
 		return o.resumeList(gr, opts.Continue)
 	}
 	if wanted != 0 {
-		if err := o.cache.checkVersion(wanted); err != nil {
+		if err := o.cache.CheckVersion(wanted); err != nil {
 			return state, from, err
 		}
-		if current := o.cache.currentVersion(); wanted > current {
+		if current := o.cache.CurrentVersion(); wanted > current {
 			return state, from, response.ErrTooNew(wanted, current)
 		}
 		if opts.ResourceVersionMatch == metav1.ResourceVersionMatchExact {
-			state, err = o.cache.snapshotAt(gr, wanted)
+			state, err = o.cache.SnapshotAt(gr, wanted)
 			return state, from, err
 		}
 	}
-	return o.cache.snapshot(gr), from, nil
+	return o.cache.Snapshot(gr), from, nil
 }
 
 // resumeList returns the snapshot and the position of a continue token.
-func (o *objectReader) resumeList(gr schema.GroupResource, token string) (state snapshot, p continueToken, err error) {
+func (o *objectReader) resumeList(gr schema.GroupResource, token string) (state cache.Snapshot, p continueToken, err error) {
 	p, err = parseContinueToken(token)
 	if err != nil {
 		return state, p, err
 	}
 	if p.Version == 0 {
-		return o.cache.snapshot(gr), p, nil
+		return o.cache.Snapshot(gr), p, nil
 	}
-	state, err = o.cache.snapshotAt(gr, p.Version)
+	state, err = o.cache.SnapshotAt(gr, p.Version)
 	if err != nil {
 		return state, p, errTooOldToContinue(p)
 	}

@@ -14,13 +14,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // Requests for a remote pod go to the pod's host, which has its full status and controls its containers. Objects in the responses get this
 // host's resourceVersions, because clients watch this host.
 
 // getRemote fetches a pod from its host. If the host is unreachable, it returns the cached pod with a warning.
-func (h *hostClient) getRemote(w http.ResponseWriter, c *call, known Object, node string) (Object, error) {
+func (h *hostClient) getRemote(w http.ResponseWriter, c *call, known cache.Object, node string) (cache.Object, error) {
 	answer, err := h.do(c, node, hostRequest{method: http.MethodGet, path: podPath(c), timeout: remoteReadTimeout})
 	if u, ok := errors.AsType[*unreachableError](err); ok {
 		response.Warn(w, []string{fmt.Sprintf("%s; showing the last status that %s received%s", u.describePod(c.name), h.node, u.advice)})
@@ -44,7 +45,7 @@ func podPath(c *call) string {
 }
 
 // decodePod is decodePodOrStatus for responses that must be a pod.
-func decodePod(answer []byte, known Object, node string) (Object, error) {
+func decodePod(answer []byte, known cache.Object, node string) (cache.Object, error) {
 	pod, err := decodePodOrStatus(answer, known, node)
 	if err == nil && pod == nil {
 		err = fmt.Errorf("the response from %s does not contain the pod", node)
@@ -53,7 +54,7 @@ func decodePod(answer []byte, known Object, node string) (Object, error) {
 }
 
 // decodePodOrStatus decodes a pod from another host's response. It returns nil if the response is a Status.
-func decodePodOrStatus(answer []byte, known Object, node string) (Object, error) {
+func decodePodOrStatus(answer []byte, known cache.Object, node string) (cache.Object, error) {
 	var of metav1.TypeMeta
 	if err := json.Unmarshal(answer, &of); err != nil {
 		return nil, fmt.Errorf("cannot decode the response from %s: %w", node, err)
@@ -74,7 +75,7 @@ func decodePodOrStatus(answer []byte, known Object, node string) (Object, error)
 }
 
 // deleteRemote deletes a pod through its host. terminating reports that the pod has yet to stop.
-func (h *hostClient) deleteRemote(c *call, node string, known Object, opts metav1.DeleteOptions) (last Object, terminating bool, err error) {
+func (h *hostClient) deleteRemote(c *call, node string, known cache.Object, opts metav1.DeleteOptions) (last cache.Object, terminating bool, err error) {
 	if p := opts.Preconditions; p != nil && p.ResourceVersion != nil {
 		if *p.ResourceVersion != known.GetResourceVersion() {
 			return nil, false, response.ErrModified(c.resource.GroupResource(), c.name)
@@ -103,7 +104,7 @@ func (h *hostClient) deleteRemote(c *call, node string, known Object, opts metav
 }
 
 // updateRemote forwards an update or patch of a pod (kubectl label, annotate or debug) to the pod's host.
-func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, known Object) error {
+func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, known cache.Object) error {
 	media, err := c.Header.Get("Content-Type"), error(nil)
 	if c.verb == verbUpdate {
 		_, err = c.updateOptions()
@@ -126,7 +127,7 @@ func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, k
 		return err
 	}
 	if !c.dryRun {
-		pod, err = h.waitForCache(c, pod, func(cached Object) bool {
+		pod, err = h.waitForCache(c, pod, func(cached cache.Object) bool {
 			return maps.Equal(cached.GetLabels(), pod.GetLabels()) && maps.Equal(cached.GetAnnotations(), pod.GetAnnotations()) &&
 				cached.GetGeneration() >= pod.GetGeneration()
 		})
@@ -139,11 +140,11 @@ func (h *hostClient) updateRemote(w http.ResponseWriter, c *call, node string, k
 
 // waitForCache waits up to remoteReadTimeout until an object that another host has written is in the cache, because the client reads it
 // next. It returns the object from that host's response, with this host's resourceVersion.
-func (h *hostClient) waitForCache(c *call, written Object, same func(cached Object) bool) (Object, error) {
+func (h *hostClient) waitForCache(c *call, written cache.Object, same func(cached cache.Object) bool) (cache.Object, error) {
 	ctx, cancel := context.WithTimeout(c.Context(), remoteReadTimeout)
 	defer cancel()
 	for {
-		version, more := h.cache.versionAndNextChange(c.resource.GroupResource())
+		version, more := h.cache.VersionAndNextChange(c.resource.GroupResource())
 		if cached, ok := h.cache.Get(c.resource.GroupResource(), c.namespace, written.GetName()); ok && cached.GetUID() == written.GetUID() && same(cached) {
 			written.SetResourceVersion(cached.GetResourceVersion())
 			return written, nil
@@ -151,14 +152,14 @@ func (h *hostClient) waitForCache(c *call, written Object, same func(cached Obje
 		select {
 		case <-more:
 		case <-ctx.Done():
-			written.SetResourceVersion(formatVersion(version))
+			written.SetResourceVersion(cache.FormatVersion(version))
 			return written, nil
 		}
 	}
 }
 
 // writeRemote sends a write to the pod's host. The pod in the response gets the resourceVersion of known.
-func (h *hostClient) writeRemote(c *call, node string, known Object, q hostRequest) (Object, error) {
+func (h *hostClient) writeRemote(c *call, node string, known cache.Object, q hostRequest) (cache.Object, error) {
 	q.query, q.timeout = c.URL.Query(), remoteWriteTimeout
 	answer, err := h.do(c, node, q)
 	if u, ok := errors.AsType[*unreachableError](err); ok {

@@ -21,6 +21,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api/internal/table"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest/clustercidr"
 )
 
@@ -61,8 +62,6 @@ type resource struct {
 	// Operator holds the verbs that operators have beyond reading. operator.go checks what their updates and patches change.
 	Operator     []string
 	Subresources []subresource
-	// Fields are the field selectors understood besides metadata.name and metadata.namespace.
-	Fields selectableFields
 	// Table prints the objects; nil for resources that are never listed.
 	Table *table.Printer
 }
@@ -93,14 +92,14 @@ var resources = []*resource{
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "events", Singular: "event", Kind: "Event", Short: []string{"ev"},
 		Object: &corev1.Event{}, List: &corev1.EventList{},
-		Namespaced: true, Verbs: eventVerbs, Operator: eventVerbs, Fields: eventFields, Table: &table.Events,
+		Namespaced: true, Verbs: eventVerbs, Operator: eventVerbs, Table: &table.Events,
 	},
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "namespaces", Singular: "namespace", Kind: "Namespace", Short: []string{"ns"},
 		Object: &corev1.Namespace{}, List: &corev1.NamespaceList{},
 		Verbs:        []string{verbCreate, verbDelete, verbGet, verbList, verbPatch, verbUpdate, verbWatch},
 		Subresources: []subresource{{Name: "status", Kind: "Namespace", Verbs: []string{verbGet}, Role: viewer}},
-		Fields:       namespaceFields, Table: &table.Namespaces,
+		Table:        &table.Namespaces,
 	},
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "nodes", Singular: "node", Kind: "Node", Short: []string{"no"},
@@ -108,7 +107,7 @@ var resources = []*resource{
 		Verbs:        []string{verbDelete, verbGet, verbList, verbPatch, verbUpdate, verbWatch},
 		Operator:     []string{verbPatch, verbUpdate},
 		Subresources: []subresource{{Name: "status", Kind: "Node", Verbs: []string{verbGet}, Role: viewer}},
-		Fields:       nodeFields, Table: &table.Nodes,
+		Table:        &table.Nodes,
 	},
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "pods", Singular: "pod", Kind: "Pod", Short: []string{"po"}, Categories: []string{"all"},
@@ -124,12 +123,12 @@ var resources = []*resource{
 			{Name: "portforward", Kind: "PodPortForwardOptions", Verbs: []string{verbCreate, verbGet}, Role: admin},
 			{Name: "status", Kind: "Pod", Verbs: []string{verbGet}, Role: viewer},
 		},
-		Fields: podFields, Table: &table.Pods,
+		Table: &table.Pods,
 	},
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "secrets", Singular: "secret", Kind: "Secret",
 		Object: &corev1.Secret{}, List: &corev1.SecretList{},
-		Namespaced: true, Verbs: allVerbs, Fields: secretFields, Table: &table.Secrets,
+		Namespaced: true, Verbs: allVerbs, Table: &table.Secrets,
 	},
 	{ // resources with a Plain table are stored because published manifests contain them; only RBAC has an effect, on the tokens of pods
 		GroupVersion: corev1.SchemeGroupVersion, Name: "serviceaccounts", Singular: "serviceaccount", Kind: "ServiceAccount", Short: []string{"sa"},
@@ -139,7 +138,7 @@ var resources = []*resource{
 	{
 		GroupVersion: corev1.SchemeGroupVersion, Name: "services", Singular: "service", Kind: "Service", Short: []string{"svc"},
 		Object: &corev1.Service{}, List: &corev1.ServiceList{},
-		Namespaced: true, Verbs: allVerbs, Fields: serviceFields, Table: &table.Services,
+		Namespaced: true, Verbs: allVerbs, Table: &table.Services,
 	},
 	{
 		GroupVersion: appsv1.SchemeGroupVersion, Name: "controllerrevisions", Singular: "controllerrevision", Kind: "ControllerRevision",
@@ -303,4 +302,13 @@ func (r *resource) findSubresource(name string) *subresource {
 		}
 	}
 	return nil
+}
+
+// NewCache returns an empty cache for the resources that the API serves. See cache.New for next.
+func NewCache(next func() uint64) *cache.Cache {
+	kinds := map[schema.GroupResource]schema.GroupVersionKind{}
+	for _, r := range resources {
+		kinds[r.GroupResource()] = r.GroupVersionKind()
+	}
+	return cache.New(next, kinds)
 }

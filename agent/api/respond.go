@@ -19,6 +19,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/table"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/spec/rbac"
 )
@@ -72,7 +73,7 @@ func negotiateFormat(accept string, query url.Values) (responseFormat, error) {
 func (f responseFormat) apiVersion() string { return metav1.GroupName + "/" + f.version }
 
 // render returns one object in the requested representation.
-func (f responseFormat) render(c *call, obj Object, columns bool) runtime.Object {
+func (f responseFormat) render(c *call, obj cache.Object, columns bool) runtime.Object {
 	obj = c.view(obj)
 	switch f.as {
 	case "Table":
@@ -94,7 +95,7 @@ func (f responseFormat) render(c *call, obj Object, columns bool) runtime.Object
 }
 
 // writeList sends a list in the requested representation. It encodes the items one by one, so that a long list is never in memory twice.
-func (c *call) writeList(w http.ResponseWriter, meta metav1.ListMeta, objects iter.Seq[Object]) error {
+func (c *call) writeList(w http.ResponseWriter, meta metav1.ListMeta, objects iter.Seq[cache.Object]) error {
 	head := struct {
 		Kind       string                         `json:"kind"`
 		APIVersion string                         `json:"apiVersion"`
@@ -135,21 +136,21 @@ func (c *call) writeList(w http.ResponseWriter, meta metav1.ListMeta, objects it
 }
 
 func listMeta(version uint64) metav1.ListMeta {
-	return metav1.ListMeta{ResourceVersion: formatVersion(version)}
+	return metav1.ListMeta{ResourceVersion: cache.FormatVersion(version)}
 }
 
 // itemWriter returns a function that writes one item of a list.
-func (c *call) itemWriter(out *bufio.Writer) func(Object) error {
+func (c *call) itemWriter(out *bufio.Writer) func(cache.Object) error {
 	encoder, now, rows := json.NewEncoder(out), time.Now(), rowEncoder{}
 	switch {
 	case c.format.as != "Table":
-		return func(obj Object) error { return encoder.Encode(c.format.render(c, obj, false)) }
+		return func(obj cache.Object) error { return encoder.Encode(c.format.render(c, obj, false)) }
 	case c.format.include == metav1.IncludeNone, c.format.include == metav1.IncludeObject:
-		return func(obj Object) error {
+		return func(obj cache.Object) error {
 			return encoder.Encode(c.resource.Table.Row(c.view(obj), c.format.include, now))
 		}
 	}
-	return func(obj Object) error {
+	return func(obj cache.Object) error {
 		obj = c.view(obj)
 		row, err := rows.encode(c.resource.Table.SafeCells(obj, now), obj)
 		if err == nil {
@@ -163,7 +164,7 @@ func (c *call) itemWriter(out *bufio.Writer) func(Object) error {
 const listBuffer = 64 << 10
 
 // writeObject sends one object in the requested representation.
-func (c *call) writeObject(w http.ResponseWriter, code int, obj Object) error {
+func (c *call) writeObject(w http.ResponseWriter, code int, obj cache.Object) error {
 	if c.format.yaml {
 		return writeYAML(w, code, c.format.render(c, obj, true))
 	}
@@ -185,7 +186,7 @@ func (c *call) revealsSecretData() bool {
 }
 
 // view returns an object as the caller sees it.
-func (c *call) view(obj Object) Object {
+func (c *call) view(obj cache.Object) cache.Object {
 	if c.user.account == nil {
 		return c.redact(obj)
 	}
@@ -212,7 +213,7 @@ func (c *call) mayReadLog(namespace, pod string) bool {
 }
 
 // redact removes the data of a Secret unless revealsSecretData. It also removes the last-applied annotation, which repeats the data.
-func (c *call) redact(obj Object) Object {
+func (c *call) redact(obj cache.Object) cache.Object {
 	secret, ok := obj.(*corev1.Secret)
 	if !ok || c.revealsSecretData() {
 		return obj
@@ -237,7 +238,7 @@ func writeYAML(w http.ResponseWriter, code int, v any) error {
 }
 
 // writeYAMLList encodes the items one by one, as writeList does.
-func (c *call) writeYAMLList(w http.ResponseWriter, head any, items iter.Seq[Object]) error {
+func (c *call) writeYAMLList(w http.ResponseWriter, head any, items iter.Seq[cache.Object]) error {
 	text, err := yaml.Marshal(head)
 	if err != nil {
 		return err

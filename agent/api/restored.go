@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/protect"
@@ -21,7 +22,7 @@ import (
 // This file recognizes the writes that restore a pod template, and those that apply the next manifest. See package restored.
 
 // managePatch records the field managers of a patched object. For a DaemonSet it also handles an undo, and the first manifest after it.
-func (o *objectWriter) managePatch(c *call, manager string, current Object, change *objectChange, body []byte) (err error) {
+func (o *objectWriter) managePatch(c *call, manager string, current cache.Object, change *objectChange, body []byte) (err error) {
 	before, ok := current.(*appsv1.DaemonSet)
 	if !ok {
 		Manage(current, change.object, manager)
@@ -81,7 +82,7 @@ func (o *objectWriter) notRestoredWarnings(change objectChange) []string {
 }
 
 // mergeRestored is mergeApplied for an object that may have restored fields.
-func (c *call) mergeRestored(opts writeOptions, current Object, wanted *unstructured.Unstructured) (Object, error) {
+func (c *call) mergeRestored(opts writeOptions, current cache.Object, wanted *unstructured.Unstructured) (cache.Object, error) {
 	before, ok := current.(*appsv1.DaemonSet)
 	if !ok || !restored.IsPending(before) {
 		return c.mergeApplied(opts, current, wanted)
@@ -103,7 +104,7 @@ func (c *call) mergeRestored(opts writeOptions, current Object, wanted *unstruct
 
 // maintainRevisionMeta sets the annotations of a DaemonSet that belong to the server. before is nil on create. A new pod template ends a
 // failure, and takes the current ConfigMaps. A manifest that was exported earlier neither begins a failure nor changes the fingerprint.
-func (c *call) maintainRevisionMeta(change objectChange, before Object) {
+func (c *call) maintainRevisionMeta(change objectChange, before cache.Object) {
 	ds, ok := change.object.(*appsv1.DaemonSet)
 	if !ok {
 		return

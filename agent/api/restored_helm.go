@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/helm"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -36,7 +37,7 @@ func (o *objectWriter) adoptForHelm(ds *appsv1.DaemonSet, patch map[string]any, 
 }
 
 // beginRelease applies a new release to its restored DaemonSets for which Helm may send no patch, as in helm rollback. created is any object.
-func (o *objectWriter) beginRelease(c *call, created Object) (warnings []string) {
+func (o *objectWriter) beginRelease(c *call, created cache.Object) (warnings []string) {
 	secret, ok := created.(*corev1.Secret)
 	if !ok || c.dryRun || c.user.role < admin {
 		return nil
@@ -73,7 +74,7 @@ func (o *objectWriter) adoptUnpatched(c *call, ref manifest.Ref, release helm.Re
 	if errs := o.validate(after, before); len(errs) > 0 || isNoOpUpdate(before, after) {
 		return errs.ToAggregate()
 	}
-	_, err := o.backend.Write(c.Context(), Write{
+	_, err := o.backend.Write(c.Context(), cache.Write{
 		Resource: resource, Namespace: ref.Namespace, Name: ref.Name, Object: after,
 		ResourceVersion: before.ResourceVersion, UID: before.UID, Author: c.user.realUser().name,
 	})

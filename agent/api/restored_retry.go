@@ -6,6 +6,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
@@ -14,7 +15,7 @@ import (
 
 // retrySkipped gives a ConfigMap or Secret that is applied again to the DaemonSets whose rollback has skipped its content, and has not
 // helped. applied is any object.
-func (o *objectWriter) retrySkipped(c *call, applied Object) (warnings []string) {
+func (o *objectWriter) retrySkipped(c *call, applied cache.Object) (warnings []string) {
 	kind := c.resource.Kind
 	if c.dryRun || (kind != manifest.KindConfigMap && kind != manifest.KindSecret) {
 		return nil
@@ -33,7 +34,7 @@ func (o *objectWriter) retrySkipped(c *call, applied Object) (warnings []string)
 	return warnings
 }
 
-func (o *objectWriter) retryEntry(c *call, ds Object, entry string) (retried bool, err error) {
+func (o *objectWriter) retryEntry(c *call, ds cache.Object, entry string) (retried bool, err error) {
 	resource := appsv1.Resource("daemonsets")
 	current, _ := o.cache.Get(resource, ds.GetNamespace(), ds.GetName())
 	before, exists := current.(*appsv1.DaemonSet)
@@ -43,7 +44,7 @@ func (o *objectWriter) retryEntry(c *call, ds Object, entry string) (retried boo
 	after := before.DeepCopy()
 	delete(after.Annotations, revisionmeta.AnnotationFailed)
 	delete(after.Annotations, revisionmeta.AnnotationSkipped)
-	_, err = o.backend.Write(c.Context(), Write{
+	_, err = o.backend.Write(c.Context(), cache.Write{
 		Resource: resource, Namespace: after.Namespace, Name: after.Name, Object: after,
 		ResourceVersion: before.ResourceVersion, UID: before.UID, Author: c.user.realUser().name,
 	})

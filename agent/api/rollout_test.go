@@ -10,8 +10,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
@@ -186,7 +186,7 @@ func TestAnUndoDoesNotWarnAboutTheFingerprint(t *testing.T) {
 	h := apitest.Start(t)
 	populate(t, h)
 	writes := 0
-	h.Backend.OnWrite = func(w api.Write) error {
+	h.Backend.OnWrite = func(w cache.Write) error {
 		writes++
 		revisionmeta.SetFingerprint(&w.Object.(*appsv1.DaemonSet).Spec.Template, strconv.Itoa(writes))
 		return nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/limit"
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/spec/rbac"
 )
 
@@ -45,7 +46,7 @@ type call struct {
 	objectSize int
 	// writes limits the rate of a pod's writes; nil for other callers.
 	writes *rate.Limiter
-	only   map[objectKey]bool // see selection
+	only   map[cache.Key]bool // see selection
 }
 
 // parsePath parses an API path. c.resource stays nil unless the path refers to a served resource.

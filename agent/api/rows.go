@@ -7,6 +7,8 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // rowEncoder encodes Table rows with metadata-only objects. `kubectl get pods -A` reads 100,000 rows in a large fleet. The pods of a
@@ -18,7 +20,7 @@ type rowEncoder struct {
 }
 
 // encode returns a row. It is valid until the next call.
-func (e *rowEncoder) encode(cells []any, obj Object) ([]byte, error) {
+func (e *rowEncoder) encode(cells []any, obj cache.Object) ([]byte, error) {
 	meta := obj.(metav1.ObjectMetaAccessor).GetObjectMeta().(*metav1.ObjectMeta) // holds for all Kubernetes types
 	e.next = *meta
 	e.next.Name, e.next.UID, e.next.ResourceVersion, e.next.CreationTimestamp = "", "", "", metav1.Time{}

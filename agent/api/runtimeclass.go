@@ -8,12 +8,13 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 )
 
 // admitRuntimeClass applies the RuntimeClass of a new standalone pod, and rejects the pod if the class does not exist. A forwarded pod was
 // admitted by the host that received the request, so it waits here for a class that has not arrived yet.
-func admitRuntimeClass(h *hostClient, c *call, obj Object) error {
+func admitRuntimeClass(h *hostClient, c *call, obj cache.Object) error {
 	pod, ok := obj.(*corev1.Pod)
 	if !ok || ptr.Deref(pod.Spec.RuntimeClassName, "") == "" || c.user.forwardedBy != "" {
 		return nil

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
@@ -150,12 +151,12 @@ func (c *codec) decode(body []byte, contentType string, into runtime.Object) (pr
 func yamlText(err error) string { return strings.ReplaceAll(err.Error(), "%!s(<nil>)", "null") }
 
 // newObject returns an empty object of a resource.
-func (c *codec) newObject(r *resource) (Object, error) {
+func (c *codec) newObject(r *resource) (cache.Object, error) {
 	obj, err := c.scheme.New(r.GroupVersionKind())
 	if err != nil {
 		return nil, err
 	}
-	object, ok := obj.(Object)
+	object, ok := obj.(cache.Object)
 	if !ok {
 		return nil, fmt.Errorf("cannot serve %s: %T has no metadata", r.Name, obj)
 	}

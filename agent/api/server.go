@@ -25,6 +25,7 @@ import (
 	"k8s.io/apimachinery/pkg/version"
 
 	"github.com/picketd/picket/agent/api/internal/limit"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/manifest/losses"
 	"github.com/picketd/picket/internal/plan/job"
@@ -45,7 +46,7 @@ const (
 
 // Options configure a Server.
 type Options struct {
-	Cache   *Cache
+	Cache   *cache.Cache
 	Backend Backend
 	// TLSConfig serves all listeners but unix sockets. It must ask for client certificates and verify those it is given
 	// (tls.VerifyClientCertIfGiven with the fleet's CA); nil serves unix sockets only.
@@ -92,7 +93,7 @@ type Options struct {
 	// History lists the changes of DaemonSets; nil disables its path.
 	History func(ctx context.Context) (changelog.List, error)
 	// Baseline returns the object that a write is validated against, if old is the stored object; nil means old.
-	Baseline func(object, old Object) Object
+	Baseline func(object, old cache.Object) cache.Object
 	// Changes compares the contents of the ConfigMaps in two revisions; nil disables its path.
 	Changes func(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Change
 	// Backups exports and restores the stored objects; nil disables its path.
@@ -147,7 +148,7 @@ type Options struct {
 
 // Server serves the API of one host. It authenticates and authorizes callers, enforces limits, and routes requests to its handlers.
 type Server struct {
-	cache     *Cache
+	cache     *cache.Cache
 	backend   Backend
 	fleet     Fleet // nil: no other hosts
 	peers     http.Handler
@@ -212,7 +213,7 @@ func New(o Options) (*Server, error) {
 	if o.ObservePod == nil {
 		o.ObservePod = func(PodRequest) {}
 	}
-	o.Cache.indexLocalPods(o.NodeName)
+	o.Cache.IndexLocalPods(o.NodeName)
 	o.Audit = cmp.Or(o.Audit, o.Logger).With("node", o.NodeName)
 	o.Logger = o.Logger.With("node", o.NodeName)
 	h := &hostClient{fleet: o.Fleet, cache: o.Cache, door: o.Door, describe: o.Describe, vouch: o.Vouch, keeper: o.Keeper, leases: o.Leases, confirmations: o.Confirmations, podHosts: o.PodHosts, node: o.NodeName, log: o.Logger}
@@ -232,7 +233,7 @@ func New(o Options) (*Server, error) {
 	s.reader.events.troubledHosts = s.troubledHosts
 	s.nodes = nodeDiagnostics{hostClient: h, local: o.Diagnostics}
 	s.podLeases = newPodLeases(s)
-	s.writer.pods = &podCreator{hostClient: h, pending: map[objectKey]pendingPod{}}
+	s.writer.pods = &podCreator{hostClient: h, pending: map[cache.Key]pendingPod{}}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serveHTTP),
 		ReadHeaderTimeout: 10 * time.Second,

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 )
 
@@ -47,7 +48,7 @@ func (c *call) isProxyWatch() bool {
 }
 
 // warnings explains why a Service has no address that works. sent is the object before the Backend completed it.
-func (p *ServiceProxy) warnings(host string, sent, written Object) []string {
+func (p *ServiceProxy) warnings(host string, sent, written cache.Object) []string {
 	s, ok := written.(*corev1.Service)
 	switch {
 	case !ok || s.Spec.Type == corev1.ServiceTypeExternalName:

@@ -17,6 +17,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -76,7 +77,7 @@ func (u *fleetUsage) serve(w http.ResponseWriter, c *call) error {
 }
 
 // usageSelection returns the selected nodes or pods of the request.
-func (c *call) usageSelection() (selection, error) {
+func (c *call) usageSelection() (cache.Selection, error) {
 	if c.verb == verbGet {
 		return newSelection(c.resource, c.namespace, "", "metadata.name="+fields.EscapeValue(c.name))
 	}
@@ -85,10 +86,10 @@ func (c *call) usageSelection() (selection, error) {
 }
 
 // hostsFor returns the hosts to query: the selected nodes, or the hosts of the selected pods.
-func (u *fleetUsage) hostsFor(sel selection) []string {
-	sel.resource = lookupResource(corev1.SchemeGroupVersion, sel.resource.Name)
+func (u *fleetUsage) hostsFor(sel cache.Selection) []string {
+	sel.Resource = corev1.Resource(sel.Resource.Resource)
 	var hosts []string
-	for obj := range iterObjects(u.cache.snapshot(sel.resource.GroupResource()).selectEntries(sel)) {
+	for obj := range cache.IterObjects(u.cache.Snapshot(sel.Resource).SelectEntries(sel)) {
 		if pod, ok := obj.(*corev1.Pod); ok {
 			hosts = append(hosts, pod.Spec.NodeName)
 		} else {
@@ -116,7 +117,7 @@ func failedHostsText(failed []failedHost) string {
 
 // measure queries the hosts, and retries while their first measurement is pending. For a forwarded request it returns ErrNotMeasured
 // instead, and the forwarding host retries.
-func (u *fleetUsage) measure(c *call, sel selection, hosts []string) (found []Object, failed []failedHost, err error) {
+func (u *fleetUsage) measure(c *call, sel cache.Selection, hosts []string) (found []cache.Object, failed []failedHost, err error) {
 	ctx, cancel := context.WithTimeout(c.Context(), usageTimeout)
 	defer cancel()
 	asking := *c
@@ -145,13 +146,13 @@ func (u *fleetUsage) measure(c *call, sel selection, hosts []string) (found []Ob
 			}
 		}
 	}
-	sortObjects(found)
+	cache.SortObjects(found)
 	return found, failed, nil
 }
 
 // hostUsage is one host's response.
 type hostUsage struct {
-	objects []Object
+	objects []cache.Object
 	err     error
 }
 
@@ -162,7 +163,7 @@ func (f hostUsage) isPending() bool {
 }
 
 // measureOnce queries every host once.
-func (u *fleetUsage) measureOnce(c *call, sel selection, hosts []string) []hostUsage {
+func (u *fleetUsage) measureOnce(c *call, sel cache.Selection, hosts []string) []hostUsage {
 	answers := make([]hostUsage, len(hosts))
 	var group errgroup.Group
 	group.SetLimit(maxParallelUsage)
@@ -180,11 +181,11 @@ func (u *fleetUsage) measureOnce(c *call, sel selection, hosts []string) []hostU
 	return answers
 }
 
-func (u *fleetUsage) measureLocal(c *call, sel selection) hostUsage {
+func (u *fleetUsage) measureLocal(c *call, sel cache.Selection) hostUsage {
 	measured, err := u.backend.Usage(c.Context(), c.resource.Kind)
-	var selected []Object
+	var selected []cache.Object
 	for _, obj := range measured {
-		if sel.matches(obj) {
+		if sel.Matches(obj) {
 			obj.GetObjectKind().SetGroupVersionKind(c.resource.GroupVersionKind())
 			selected = append(selected, obj)
 		}
@@ -193,7 +194,7 @@ func (u *fleetUsage) measureLocal(c *call, sel selection) hostUsage {
 }
 
 // measureRemote queries another host, unless the fleet has lost contact with it.
-func (u *fleetUsage) measureRemote(c *call, sel selection, host string, once bool) hostUsage {
+func (u *fleetUsage) measureRemote(c *call, sel cache.Selection, host string, once bool) hostUsage {
 	if node, ok := u.cache.Get(corev1.Resource("nodes"), "", host); ok {
 		if ready := statusof.Node(node.(*corev1.Node), corev1.NodeReady); ready.Status == corev1.ConditionUnknown {
 			why := "cannot be reached: " + condition.WithoutHost(host, ready.Message)
@@ -201,12 +202,12 @@ func (u *fleetUsage) measureRemote(c *call, sel selection, host string, once boo
 		}
 	}
 	path := "/apis/" + c.resource.GroupVersion.String() + "/"
-	if sel.namespace != "" {
-		path += "namespaces/" + sel.namespace + "/"
+	if sel.Namespace != "" {
+		path += "namespaces/" + sel.Namespace + "/"
 	}
 	answer, err := u.do(c, host, hostRequest{
 		method: http.MethodGet, path: path + c.resource.Name, timeout: remoteReadTimeout, closeAfter: once,
-		query: url.Values{"labelSelector": {sel.labels.String()}, "fieldSelector": {sel.fields.String()}},
+		query: url.Values{"labelSelector": {sel.Labels.String()}, "fieldSelector": {sel.Fields.String()}},
 	})
 	if err != nil {
 		return hostUsage{err: err}
@@ -216,7 +217,7 @@ func (u *fleetUsage) measureRemote(c *call, sel selection, host string, once boo
 }
 
 // decodeUsage reads another host's list.
-func decodeUsage(answer []byte, kind string) (objects []Object, err error) {
+func decodeUsage(answer []byte, kind string) (objects []cache.Object, err error) {
 	if kind == "NodeMetrics" {
 		var l metricsv1beta1.NodeMetricsList
 		err = json.Unmarshal(answer, &l)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 const pathMetrics = "/apis/metrics.k8s.io/v1beta1"
@@ -30,13 +31,13 @@ func measuringFleet(t *testing.T) (*apitest.Fleet, *atomic.Int32) {
 	asked := new(atomic.Int32)
 	for i, host := range threeHosts {
 		digit := string(rune('1' + i))
-		f.Host(host.Node).Backend.OnUsage = func(kind string) ([]api.Object, error) {
+		f.Host(host.Node).Backend.OnUsage = func(kind string) ([]cache.Object, error) {
 			asked.Add(1)
 			window := metav1.Duration{Duration: time.Second}
 			if kind == "NodeMetrics" {
-				return []api.Object{&metricsv1beta1.NodeMetrics{ObjectMeta: metav1.ObjectMeta{Name: host.Node}, Window: window, Usage: using(digit+"00m", digit+"Gi")}}, nil
+				return []cache.Object{&metricsv1beta1.NodeMetrics{ObjectMeta: metav1.ObjectMeta{Name: host.Node}, Window: window, Usage: using(digit+"00m", digit+"Gi")}}, nil
 			}
-			return []api.Object{&metricsv1beta1.PodMetrics{
+			return []cache.Object{&metricsv1beta1.PodMetrics{
 				ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-" + digit, Labels: map[string]string{"app": "web"}}, Window: window,
 				Containers: []metricsv1beta1.ContainerMetrics{{Name: "main", Usage: using(digit+"0m", digit+"0Mi")}},
 			}}, nil
@@ -123,7 +124,7 @@ func TestTopAsksTwice(t *testing.T) {
 	for _, host := range threeHosts {
 		b, first := f.Host(host.Node).Backend, new(atomic.Bool)
 		measured := b.OnUsage
-		b.OnUsage = func(kind string) ([]api.Object, error) {
+		b.OnUsage = func(kind string) ([]cache.Object, error) {
 			if !first.Swap(true) {
 				return nil, api.ErrNotMeasured
 			}
@@ -146,7 +147,7 @@ func TestTopAsksTwice(t *testing.T) {
 // What keeps this host from measuring is told as what keeps another.
 func TestTopOfABrokenHost(t *testing.T) {
 	f, _ := measuringFleet(t)
-	f.Host("host-01").Backend.OnUsage = func(string) ([]api.Object, error) { return nil, errors.New("containerd cannot be reached") }
+	f.Host("host-01").Backend.OnUsage = func(string) ([]cache.Object, error) { return nil, errors.New("containerd cannot be reached") }
 	a := newClient(t, f.Host("host-01"), "victor", apitest.Viewers).do("GET", pathMetrics+"/nodes", "", "")
 	if got := a.header.Get("Warning"); a.code != 200 || !strings.Contains(got, "cannot get metrics from host-01: containerd cannot be reached") {
 		t.Errorf("%d %q %s", a.code, got, a.body)

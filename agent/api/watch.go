@@ -14,6 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 const (
@@ -50,7 +51,7 @@ func (o *objectReader) watch(w http.ResponseWriter, c *call) error {
 		return st.rejectStart(ctx, err)
 	}
 	st.open(ctx, func(ctx context.Context) {
-		for obj := range iterObjects(initial) {
+		for obj := range cache.IterObjects(initial) {
 			st.send(watch.Added, obj)
 		}
 		if opts.SendInitialEvents != nil && *opts.SendInitialEvents && opts.AllowWatchBookmarks {
@@ -85,27 +86,27 @@ func wantsInitialEvents(opts metav1.ListOptions) bool {
 
 // watchStart returns where a watch starts: at a resourceVersion, or at the current state with all its objects. It fails as expired if this
 // agent did not issue the version or has dropped its changes; the client then lists again.
-func (o *objectReader) watchStart(sel selection, opts metav1.ListOptions) (from uint64, initial []entry, err error) {
+func (o *objectReader) watchStart(sel cache.Selection, opts metav1.ListOptions) (from uint64, initial []cache.Entry, err error) {
 	wanted, err := parseVersion(opts.ResourceVersion)
 	if err != nil {
 		return 0, nil, err
 	}
 	if wanted != 0 {
-		if err := o.cache.checkVersion(wanted); err != nil {
+		if err := o.cache.CheckVersion(wanted); err != nil {
 			return 0, nil, err
 		}
 	}
 	if wantsInitialEvents(opts) {
-		if current := o.cache.currentVersion(); wanted > current {
+		if current := o.cache.CurrentVersion(); wanted > current {
 			return 0, nil, response.ErrTooNew(wanted, current)
 		}
-		state := o.cache.snapshot(o.cache.sourceOf(sel))
-		return state.version, state.selectEntries(sel), nil
+		state := o.cache.Snapshot(o.cache.SourceOf(sel))
+		return state.Version, state.SelectEntries(sel), nil
 	}
 	if wanted == 0 {
-		return o.cache.snapshot(o.cache.sourceOf(sel)).version, nil, nil
+		return o.cache.Snapshot(o.cache.SourceOf(sel)).Version, nil, nil
 	}
-	_, _, _, err = o.cache.changesSince(o.cache.sourceOf(sel), wanted)
+	_, _, _, err = o.cache.ChangesSince(o.cache.SourceOf(sel), wanted)
 	return wanted, nil, err
 }
 
@@ -113,7 +114,7 @@ func (o *objectReader) watchStart(sel selection, opts metav1.ListOptions) (from 
 type watchStream struct {
 	w           http.ResponseWriter
 	call        *call
-	sel         selection
+	sel         cache.Selection
 	bookmarks   bool
 	columnsSent bool // whether a Table's column definitions have been sent
 	hostEvents  <-chan hostEvent
@@ -154,12 +155,12 @@ func (st *watchStream) sendError(err error) {
 }
 
 // streamChanges sends the changes after a version until the watch ends.
-func (st *watchStream) streamChanges(ctx context.Context, cache *Cache, at uint64) {
+func (st *watchStream) streamChanges(ctx context.Context, objects *cache.Cache, at uint64) {
 	ticker := time.NewTicker(bookmarkInterval)
 	defer ticker.Stop()
-	source, marked, due := cache.sourceOf(st.sel), at, false
+	source, marked, due := objects.SourceOf(st.sel), at, false
 	for st.err == nil && st.call.lostPermission() == nil {
-		changes, now, more, err := cache.changesSince(source, at)
+		changes, now, more, err := objects.ChangesSince(source, at)
 		if err != nil {
 			st.sendError(err)
 			return
@@ -178,7 +179,7 @@ func (st *watchStream) streamChanges(ctx context.Context, cache *Cache, at uint6
 		select {
 		case <-more:
 		case remote := <-st.hostEvents:
-			remote.event.ResourceVersion = formatVersion(at)
+			remote.event.ResourceVersion = cache.FormatVersion(at)
 			st.send(remote.kind, remote.event)
 		case <-ticker.C:
 			due = st.bookmarks
@@ -189,22 +190,22 @@ func (st *watchStream) streamChanges(ctx context.Context, cache *Cache, at uint6
 }
 
 // sendChange sends one change, filtered by the selectors: an object that no longer matches is reported as deleted.
-func (st *watchStream) sendChange(ch change) {
-	before := st.sel.matchesEntry(ch.previous)
-	after := ch.kind != watch.Deleted && st.sel.matchesEntry(ch.current)
+func (st *watchStream) sendChange(ch cache.Change) {
+	before := st.sel.MatchesEntry(ch.Previous)
+	after := ch.Kind != watch.Deleted && st.sel.MatchesEntry(ch.Current)
 	switch {
 	case after && before:
-		st.send(watch.Modified, ch.current.object())
+		st.send(watch.Modified, ch.Current.Object())
 	case after:
-		st.send(watch.Added, ch.current.object())
-	case before && ch.kind == watch.Deleted:
-		st.send(watch.Deleted, ch.current.object())
+		st.send(watch.Added, ch.Current.Object())
+	case before && ch.Kind == watch.Deleted:
+		st.send(watch.Deleted, ch.Current.Object())
 	case before:
-		st.send(watch.Deleted, ch.previous.withVersion(ch.version).object())
+		st.send(watch.Deleted, ch.Previous.WithVersion(ch.Version).Object())
 	}
 }
 
-func (st *watchStream) send(kind watch.EventType, obj Object) {
+func (st *watchStream) send(kind watch.EventType, obj cache.Object) {
 	st.encode(kind, st.call.format.render(st.call, obj, !st.columnsSent))
 	st.columnsSent = true
 }
@@ -217,7 +218,7 @@ func (st *watchStream) sendBookmark(version uint64, annotations map[string]strin
 		obj = &metav1.PartialObjectMetadata{}
 	}
 	obj.GetObjectKind().SetGroupVersionKind(resource.GroupVersionKind())
-	obj.SetResourceVersion(formatVersion(version))
+	obj.SetResourceVersion(cache.FormatVersion(version))
 	obj.SetAnnotations(annotations)
 	st.send(watch.Bookmark, obj)
 }

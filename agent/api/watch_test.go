@@ -14,8 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -94,7 +94,7 @@ func TestWatch(t *testing.T) {
 	h := apitest.Start(t)
 	c := newClient(t, h, "v", apitest.Viewers)
 	path := inDefault + "/configmaps?watch=true"
-	set := func(name, app string) api.Object { return h.Cache.Set(apitest.ConfigMaps, labelled(name, app)) }
+	set := func(name, app string) cache.Object { return h.Cache.Set(apitest.ConfigMaps, labelled(name, app)) }
 	old := set("a", "web")
 	all := c.watch(path)
 	defer all.body.Close()

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
@@ -80,22 +81,22 @@ func (s *Server) troubledHosts(ctx context.Context, kind string, name types.Name
 
 // rolloutWarnings returns why the rollout of a watched DaemonSet is paused, held or blocked. `kubectl rollout status` does not know these
 // states, but prints warnings.
-func (o *objectReader) rolloutWarnings(sel selection) []string {
-	if sel.resource.Kind != "DaemonSet" || sel.name == "" || sel.namespace == "" {
+func (o *objectReader) rolloutWarnings(sel cache.Selection) []string {
+	if sel.Resource != appsv1.Resource("daemonsets") || sel.Name == "" || sel.Namespace == "" {
 		return nil
 	}
-	obj, ok := o.cache.Get(sel.resource.GroupResource(), sel.namespace, sel.name)
+	obj, ok := o.cache.Get(sel.Resource, sel.Namespace, sel.Name)
 	if !ok {
 		return nil
 	}
 	for _, c := range obj.(*appsv1.DaemonSet).Status.Conditions {
 		switch {
 		case c.Type == daemonset.ConditionProgressing && c.Reason == reasons.RolloutPaused:
-			return []string{fmt.Sprintf("the rollout of daemon set %q is paused, %s. To continue, run: picket rollout resume ds/%s", sel.name, c.Message, sel.name)}
+			return []string{fmt.Sprintf("the rollout of daemon set %q is paused, %s. To continue, run: picket rollout resume ds/%s", sel.Name, c.Message, sel.Name)}
 		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue && (c.Reason == reasons.WaveHeld || c.Reason == reasons.WindowClosed):
-			return []string{fmt.Sprintf("the rollout of daemon set %q is held: %s", sel.name, c.Message)}
+			return []string{fmt.Sprintf("the rollout of daemon set %q is held: %s", sel.Name, c.Message)}
 		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue:
-			return []string{fmt.Sprintf("the rollout of daemon set %q is blocked: %s", sel.name, c.Message)}
+			return []string{fmt.Sprintf("the rollout of daemon set %q is blocked: %s", sel.Name, c.Message)}
 		}
 	}
 	return nil

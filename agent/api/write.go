@@ -21,6 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/decodelimit"
@@ -40,20 +41,20 @@ type objectWriter struct {
 	proxy   *ServiceProxy
 	newer   func(ctx context.Context, resource schema.GroupResource, namespace, name string) (*Newer, error) // Options.Newer
 
-	baseline func(object, old Object) Object // Options.Baseline
+	baseline func(object, old cache.Object) cache.Object // Options.Baseline
 }
 
 // objectChange is a decoded write.
 type objectChange struct {
-	object    Object   // to be defaulted, validated and stored
-	requested Object   // as the client sent it, see droppedfields.Find
-	warnings  []string // about the request's body
-	strategic bool     // requested is the result of a strategic merge patch
-	undo      bool     // see Write.Undo
+	object    cache.Object // to be defaulted, validated and stored
+	requested cache.Object // as the client sent it, see droppedfields.Find
+	warnings  []string     // about the request's body
+	strategic bool         // requested is the result of a strategic merge patch
+	undo      bool         // see Write.Undo
 }
 
 // droppedWarnings returns a warning for each requested field that was not stored. before is nil on create.
-func (ch objectChange) droppedWarnings(c *call, before, stored Object) (warnings []string) {
+func (ch objectChange) droppedWarnings(c *call, before, stored cache.Object) (warnings []string) {
 	if before != nil {
 		before = c.resource.toServedVersion(before)
 	}
@@ -103,7 +104,7 @@ func (o *objectWriter) create(w http.ResponseWriter, c *call) error {
 }
 
 // clearServerFields resets the fields of a new object that clients cannot set.
-func clearServerFields(obj Object) {
+func clearServerFields(obj cache.Object) {
 	obj.SetUID("")
 	obj.SetCreationTimestamp(metav1.Time{})
 	obj.SetDeletionTimestamp(nil)
@@ -137,9 +138,9 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 	}
 	warnings = slices.Concat(warnings, o.emptyWaveWarnings(obj), missingAccountWarnings(o.cache, c, obj), cniWarnings(o.cache, obj),
 		overrideWarnings(o.cache, nil, obj), jobHostWarnings(o.cache, obj), probeWarnings(o.cache, obj))
-	var written Object
-	local := func() (Object, error) {
-		return o.write(c, Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
+	var written cache.Object
+	local := func() (cache.Object, error) {
+		return o.write(c, cache.Write{Name: obj.GetName(), Object: obj, Create: true, DryRun: c.dryRun})
 	}
 	if pod, ok := obj.(*corev1.Pod); ok {
 		written, err = o.pods.create(w, c, pod, local)
@@ -159,8 +160,8 @@ func (o *objectWriter) createObject(w http.ResponseWriter, c *call, change objec
 }
 
 // fillDryRun adds the uid and creation time that a dry run does not assign.
-func fillDryRun(obj Object) Object {
-	written := obj.DeepCopyObject().(Object)
+func fillDryRun(obj cache.Object) cache.Object {
+	written := obj.DeepCopyObject().(cache.Object)
 	if written.GetUID() == "" {
 		written.SetUID(types.UID(uuid.NewString()))
 	}
@@ -187,26 +188,26 @@ func (o *objectWriter) update(w http.ResponseWriter, c *call) error {
 	if obj.GetResourceVersion() == "" || c.user.forwardedBy != "" { // the status may be that of an earlier version
 		requested = droppedfields.Requested(obj)
 	}
-	return o.updateWithRetry(w, c, func(current Object) (objectChange, error) {
+	return o.updateWithRetry(w, c, func(current cache.Object) (objectChange, error) {
 		if uid := obj.GetUID(); uid != "" && uid != current.GetUID() {
 			return objectChange{}, apierrors.NewConflict(c.resource.GroupResource(), c.name,
 				fmt.Errorf("Precondition failed: UID in precondition: %v, UID in object meta: %v", uid, current.GetUID()))
 		}
-		after := obj.DeepCopyObject().(Object)
+		after := obj.DeepCopyObject().(cache.Object)
 		Manage(current, after, c.fieldManager(opts))
 		return objectChange{object: after, requested: requested, warnings: warnings}, nil
 	})
 }
 
 // renewLease stores a Lease that its holder acquired from an earlier keeper. The Backend decides whether that is valid.
-func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease Object) error {
+func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease cache.Object) error {
 	if err := o.checkNamespace(c); err != nil {
 		return err
 	}
 	if _, err := o.defaultAndValidate(c, lease, nil, nil); err != nil {
 		return err
 	}
-	written, err := o.write(c, Write{Name: c.name, Object: lease, DryRun: c.dryRun})
+	written, err := o.write(c, cache.Write{Name: c.name, Object: lease, DryRun: c.dryRun})
 	if err != nil {
 		return err
 	}
@@ -215,7 +216,7 @@ func (o *objectWriter) renewLease(w http.ResponseWriter, c *call, lease Object) 
 
 // updateWithRetry stores the result of edit for the current object. It retries on conflicts, unless the client specified a
 // resourceVersion. edit must return a new object.
-func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func(current Object) (objectChange, error)) error {
+func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func(current cache.Object) (objectChange, error)) error {
 	for attempt := 1; ; attempt++ {
 		before, err := c.cachedObject(o.cache)
 		if err != nil {
@@ -249,7 +250,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 			return c.writeObject(w, http.StatusOK, before)
 		}
 		returns := watchReturns(o.cache, after)
-		written, err := o.write(c, Write{Name: c.name, Object: after, ResourceVersion: before.GetResourceVersion(), UID: before.GetUID(), Undo: change.undo, DryRun: c.dryRun})
+		written, err := o.write(c, cache.Write{Name: c.name, Object: after, ResourceVersion: before.GetResourceVersion(), UID: before.GetUID(), Undo: change.undo, DryRun: c.dryRun})
 		if apierrors.IsConflict(err) && !pinned && attempt < writeAttempts {
 			continue
 		}
@@ -264,7 +265,7 @@ func (o *objectWriter) updateWithRetry(w http.ResponseWriter, c *call, edit func
 
 // preserveServerFields copies the fields that clients cannot change, and checks the resourceVersion. pinned reports whether the client
 // specified one.
-func (c *call) preserveServerFields(after, before Object) (pinned bool, err error) {
+func (c *call) preserveServerFields(after, before cache.Object) (pinned bool, err error) {
 	version := after.GetResourceVersion()
 	if c.user.forwardedBy != "" && version != "" && version == c.Header.Get(headerVersion) {
 		version = before.GetResourceVersion()
@@ -289,7 +290,7 @@ func (c *call) preserveServerFields(after, before Object) (pinned bool, err erro
 }
 
 // copyStatus replaces the status, which clients cannot write; from may be nil.
-func copyStatus(to, from Object) {
+func copyStatus(to, from cache.Object) {
 	switch to := to.(type) {
 	case *appsv1.DaemonSet:
 		to.Status = appsv1.DaemonSetStatus{}
@@ -318,7 +319,7 @@ func copyStatus(to, from Object) {
 }
 
 // defaultAndValidate prepares an object for the Backend and adds warnings about fields that picket does not support.
-func (o *objectWriter) defaultAndValidate(c *call, obj, before Object, warnings []string) ([]string, error) {
+func (o *objectWriter) defaultAndValidate(c *call, obj, before cache.Object, warnings []string) ([]string, error) {
 	manifest.Default(obj)
 	manifest.KeepAddresses(obj, before)
 	manifest.KeepJobSelector(obj, before)
@@ -349,7 +350,7 @@ func (o *objectWriter) defaultAndValidate(c *call, obj, before Object, warnings 
 }
 
 // validate checks a defaulted object. before is nil on create.
-func (o *objectWriter) validate(obj, before Object) field.ErrorList {
+func (o *objectWriter) validate(obj, before cache.Object) field.ErrorList {
 	if o.baseline != nil {
 		return manifest.Validate(obj, o.baseline(obj, before))
 	}
@@ -357,7 +358,7 @@ func (o *objectWriter) validate(obj, before Object) field.ErrorList {
 }
 
 // missingAccountWarnings warns about a workload whose ServiceAccount does not exist. A dry run has not stored the objects before it.
-func missingAccountWarnings(cache *Cache, c *call, obj Object) (warnings []string) {
+func missingAccountWarnings(cache *cache.Cache, c *call, obj cache.Object) (warnings []string) {
 	ds, ok := manifest.Workload(obj)
 	if !ok || c.dryRun {
 		return nil
@@ -371,7 +372,7 @@ func missingAccountWarnings(cache *Cache, c *call, obj Object) (warnings []strin
 }
 
 // emptyWaveWarnings returns warnings about the waves of a DaemonSet or Job that no host belongs to.
-func (o *objectWriter) emptyWaveWarnings(obj Object) (warnings []string) {
+func (o *objectWriter) emptyWaveWarnings(obj cache.Object) (warnings []string) {
 	ds, ok := manifest.Workload(obj)
 	if !ok || protect.Get(ds.Annotations, protect.Waves) == "" {
 		return nil
@@ -390,7 +391,7 @@ func errInvalid(c *call, name string, errs field.ErrorList) error {
 }
 
 // write passes a change to the Backend.
-func (o *objectWriter) write(c *call, write Write) (Object, error) {
+func (o *objectWriter) write(c *call, write cache.Write) (cache.Object, error) {
 	write.Resource, write.Namespace, write.Author = c.resource.storedAs().GroupResource(), c.namespace, c.user.realUser().name
 	write.Pod = c.user.pod()
 	if !write.DryRun { // any host may serve `kubectl diff`
@@ -402,7 +403,7 @@ func (o *objectWriter) write(c *call, write Write) (Object, error) {
 }
 
 // decodeObject decodes the object in the body, and checks its names. opts.fieldValidation decides how unknown and duplicate fields are treated.
-func (o *objectWriter) decodeObject(w http.ResponseWriter, c *call, opts writeOptions) (Object, []string, error) {
+func (o *objectWriter) decodeObject(w http.ResponseWriter, c *call, opts writeOptions) (cache.Object, []string, error) {
 	body, err := c.readBody(w)
 	if err != nil {
 		return nil, nil, err
@@ -424,7 +425,7 @@ func (o *objectWriter) decodeObject(w http.ResponseWriter, c *call, opts writeOp
 }
 
 // checkNames compares the object's name and namespace with those of the path, and fills in the namespace.
-func (c *call) checkNames(obj Object) error {
+func (c *call) checkNames(obj cache.Object) error {
 	if c.name != "" && obj.GetName() == "" {
 		return apierrors.NewBadRequest(fmt.Sprintf("the name of the object (%s based on URL) was undeterminable: name must be provided", c.name))
 	}
@@ -439,7 +440,7 @@ func (c *call) checkNames(obj Object) error {
 }
 
 // generateName generates a name from metadata.generateName when the object has none.
-func (c *call) generateName(obj Object) (generated bool, err error) {
+func (c *call) generateName(obj cache.Object) (generated bool, err error) {
 	const room = 63 - 5 // a label value, less the suffix
 	prefix := obj.GetGenerateName()
 	switch {

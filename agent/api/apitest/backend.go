@@ -21,6 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/plan/daemonset"
 )
@@ -40,34 +41,34 @@ var (
 // Versions returns a generator of resourceVersions with the given agent ID.
 func Versions(agent uint16) func() uint64 {
 	var n atomic.Uint64
-	return func() uint64 { return uint64(agent)<<api.CountBits | n.Add(1) }
+	return func() uint64 { return uint64(agent)<<cache.CountBits | n.Add(1) }
 }
 
 // Backend implements api.Backend by writing directly to the cache. Tests set the On functions to stub its other methods.
 type Backend struct {
-	Cache *api.Cache
+	Cache *cache.Cache
 	// OnWrite, when set, is called before a write and may refuse it.
-	OnWrite  func(api.Write) error
-	Gone     api.Object // an object that is not in the cache but can still be deleted
+	OnWrite  func(cache.Write) error
+	Gone     cache.Object // an object that is not in the cache but can still be deleted
 	OnLogs   func(ctx context.Context, pod *corev1.Pod, opts *corev1.PodLogOptions, w io.Writer) error
 	OnExec   func(ctx context.Context, pod *corev1.Pod, container string, e api.Exec) (int, error)
 	OnAttach func(ctx context.Context, pod *corev1.Pod, container string, streams api.Streams) error
 	OnDial   func(ctx context.Context, pod *corev1.Pod, port uint16) (net.Conn, error)
 	OnWhy    func(name types.NamespacedName) (*daemonset.Why, error)
-	OnUsage  func(kind string) ([]api.Object, error)
+	OnUsage  func(kind string) ([]cache.Object, error)
 
 	mu     sync.Mutex
-	writes []api.Write
+	writes []cache.Write
 }
 
 // Writes returns the writes so far, including dry runs.
-func (b *Backend) Writes() []api.Write {
+func (b *Backend) Writes() []cache.Write {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return append([]api.Write(nil), b.writes...)
+	return append([]cache.Write(nil), b.writes...)
 }
 
-func (b *Backend) Write(_ context.Context, w api.Write) (api.Object, error) {
+func (b *Backend) Write(_ context.Context, w cache.Write) (cache.Object, error) {
 	if b.OnWrite != nil {
 		if err := b.OnWrite(w); err != nil {
 			return nil, err
@@ -98,7 +99,7 @@ func (b *Backend) Write(_ context.Context, w api.Write) (api.Object, error) {
 	if w.DryRun {
 		return w.Object, nil
 	}
-	obj := w.Object.DeepCopyObject().(api.Object)
+	obj := w.Object.DeepCopyObject().(cache.Object)
 	if !exists {
 		obj.SetUID(types.UID(uuid.NewString()))
 		obj.SetCreationTimestamp(metav1.Now().Rfc3339Copy())
@@ -157,7 +158,7 @@ func (b *Backend) Why(_ context.Context, name types.NamespacedName) (*daemonset.
 	return b.OnWhy(name)
 }
 
-func (b *Backend) Usage(_ context.Context, kind string) ([]api.Object, error) {
+func (b *Backend) Usage(_ context.Context, kind string) ([]cache.Object, error) {
 	if b.OnUsage == nil {
 		return nil, nil
 	}

@@ -25,6 +25,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // Organizations of the roles.
@@ -38,7 +39,7 @@ const (
 
 // Host is a running API server.
 type Host struct {
-	Cache   *api.Cache
+	Cache   *cache.Cache
 	Backend *Backend
 	// URL is the address of the TLS listener. Socket is the path of the unix socket.
 	URL    string
@@ -61,7 +62,7 @@ func Start(t testing.TB, configure ...func(*api.Options)) *Host {
 }
 
 // StartOn serves a cache on a listener with an existing CA, to simulate a second agent or a restart.
-func StartOn(t testing.TB, listener net.Listener, ca *Authority, cache *api.Cache, configure ...func(*api.Options)) *Host {
+func StartOn(t testing.TB, listener net.Listener, ca *Authority, cache *cache.Cache, configure ...func(*api.Options)) *Host {
 	t.Helper()
 	h := &Host{
 		Cache: cache, Backend: &Backend{Cache: cache}, URL: "https://" + listener.Addr().String(), authority: ca,

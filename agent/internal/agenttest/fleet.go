@@ -14,7 +14,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -279,7 +279,7 @@ func (h *FleetHost) ChangeNodeOf(name string, change func(*corev1.Node)) error {
 	}
 	n := o.(*corev1.Node).DeepCopy()
 	change(n)
-	_, err := h.Write(api.Write{Resource: nodes.Resource, Name: name, Object: n, ResourceVersion: n.ResourceVersion})
+	_, err := h.Write(cache.Write{Resource: nodes.Resource, Name: name, Object: n, ResourceVersion: n.ResourceVersion})
 	return err
 }
 

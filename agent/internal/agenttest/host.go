@@ -21,7 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/host/specs"
@@ -191,7 +191,7 @@ func (h *Host) PodRecords() int {
 }
 
 // Write does what the API does.
-func (h *Host) Write(w api.Write) (written api.Object, err error) {
+func (h *Host) Write(w cache.Write) (written cache.Object, err error) {
 	h.T.Helper()
 	w.Author = "tester"
 	failed := h.Do(func() error { written, err = h.Loop.RouteWrite(w); return nil })
@@ -208,7 +208,7 @@ func (h *Host) Apply(text string) {
 		ref := manifest.RefOf(o)
 		_, exists := h.Loop.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
 		manifest.Default(o)
-		if _, err := h.Write(api.Write{Resource: objects.Resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists}); err != nil {
+		if _, err := h.Write(cache.Write{Resource: objects.Resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists}); err != nil {
 			h.T.Fatalf("%s: %v", ref, err)
 		}
 	}
@@ -252,7 +252,7 @@ func (h *Host) Objects(text string) []manifest.Object {
 }
 
 func (h *Host) Delete(resource schema.GroupResource, namespace, name string) error {
-	_, err := h.Write(api.Write{Resource: resource, Namespace: namespace, Name: name})
+	_, err := h.Write(cache.Write{Resource: resource, Namespace: namespace, Name: name})
 	return err
 }
 
@@ -302,7 +302,7 @@ func (h *Host) ChangeNode(change func(*corev1.Node)) error {
 	h.T.Helper()
 	n := h.Node().DeepCopy()
 	change(n)
-	_, err := h.Write(api.Write{Resource: nodes.Resource, Name: n.Name, Object: n, ResourceVersion: n.ResourceVersion})
+	_, err := h.Write(cache.Write{Resource: nodes.Resource, Name: n.Name, Object: n, ResourceVersion: n.ResourceVersion})
 	return err
 }
 

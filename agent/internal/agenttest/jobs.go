@@ -10,7 +10,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
@@ -173,7 +173,7 @@ func (h *Host) EditTask(change func(*batchv1.Job)) {
 	h.T.Helper()
 	j := h.TaskJob().DeepCopy()
 	change(j)
-	_, err := h.Write(api.Write{Resource: objects.ResourceJobs, Namespace: "default", Name: TaskName, Object: j})
+	_, err := h.Write(cache.Write{Resource: objects.ResourceJobs, Namespace: "default", Name: TaskName, Object: j})
 	MustSucceed(h.T, err)
 }
 

@@ -20,6 +20,7 @@ import (
 	"k8s.io/kubectl/pkg/polymorphichelpers"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -60,7 +61,7 @@ func (m *ModelFleet) Wake() {
 // Connect creates an admin's client for the door's API handler.
 func (m *ModelFleet) Connect(b api.Backend) {
 	h := m.Hosts[0]
-	h.Loop.Cache.Observe(objects.ResourceDaemonSets, func(types.NamespacedName, api.Object) { m.Wake() })
+	h.Loop.Cache.Observe(objects.ResourceDaemonSets, func(types.NamespacedName, cache.Object) { m.Wake() })
 	server, err := api.New(api.Options{Cache: h.Loop.Cache, Backend: b, NodeName: h.Config.Node.Name, Levels: h.Backend()})
 	m.Must(err)
 	admin := &x509.Certificate{Subject: pkix.Name{CommonName: "ana", Organization: []string{"picket:admins"}}, NotAfter: time.Now().AddDate(1, 0, 0)}
@@ -76,7 +77,7 @@ func (m *ModelFleet) HandleWarningHeader(_ int, _, text string) {
 }
 
 // Stored returns the object "Kind/name" as the door serves it; nil if it does not exist.
-func (m *ModelFleet) Stored(id string) api.Object {
+func (m *ModelFleet) Stored(id string) cache.Object {
 	o, _ := m.Hosts[0].Loop.Cache.Get(ModelResource(id), "default", path.Base(id))
 	return o
 }
@@ -102,7 +103,7 @@ func (m *ModelFleet) Undo(revision string) {
 	m.Logf("undo --to-revision=%d: %s", number, result)
 }
 
-func (m *ModelFleet) ThreeWayPatch(live api.Object, original, modified []byte) []byte {
+func (m *ModelFleet) ThreeWayPatch(live cache.Object, original, modified []byte) []byte {
 	meta, err := strategicpatch.NewPatchMetaFromStruct(live)
 	m.Must(err)
 	patch, err := strategicpatch.CreateThreeWayMergePatch(original, modified, m.Encode(live), meta, true)

@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
@@ -169,7 +169,7 @@ func (h *Host) Edit(change func(*appsv1.DaemonSet)) {
 	h.T.Helper()
 	ds := h.DaemonSet("web").DeepCopy()
 	change(ds)
-	if _, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds, ResourceVersion: ds.ResourceVersion}); err != nil {
+	if _, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds, ResourceVersion: ds.ResourceVersion}); err != nil {
 		h.T.Fatal(err)
 	}
 }
@@ -212,13 +212,13 @@ func (h *Host) TryApply(text string) error {
 	ref := manifest.RefOf(o)
 	_, exists := h.Loop.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
 	manifest.Default(o)
-	_, err := h.Write(api.Write{Resource: objects.Resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists})
+	_, err := h.Write(cache.Write{Resource: objects.Resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists})
 	return err
 }
 
 func (h *Host) Label(name, value string) error {
 	ds := h.DaemonSet("web").DeepCopy()
 	metav1.SetMetaDataLabel(&ds.ObjectMeta, name, value)
-	_, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds})
+	_, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds})
 	return err
 }

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/join"
@@ -116,7 +116,7 @@ func (f *TokenFleet) Token(host string, changes ...func(join.Token, *join.Grant)
 	}
 	secret, err := g.Secret()
 	f.Must(err)
-	_, err = f.Up()[0].Write(api.Write{Resource: objects.ResourceSecrets, Namespace: secret.Namespace, Name: secret.Name, Object: secret, Create: true})
+	_, err = f.Up()[0].Write(cache.Write{Resource: objects.ResourceSecrets, Namespace: secret.Namespace, Name: secret.Name, Object: secret, Create: true})
 	f.Must(err)
 	time.Sleep(time.Second)
 	return t

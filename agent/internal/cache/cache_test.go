@@ -1,4 +1,4 @@
-package api
+package cache
 
 import (
 	"fmt"
@@ -23,6 +23,8 @@ import (
 
 var configMaps = schema.GroupResource{Resource: "configmaps"}
 
+var kinds = map[schema.GroupResource]schema.GroupVersionKind{configMaps: corev1.SchemeGroupVersion.WithKind("ConfigMap")}
+
 // counter gives the resourceVersions of one agent.
 func counter(agent uint64) func() uint64 {
 	v := agent << CountBits
@@ -34,7 +36,7 @@ func configMap(namespace, name, value string) *corev1.ConfigMap {
 }
 
 func TestCacheSetAndDelete(t *testing.T) {
-	c := NewCache(counter(7))
+	c := New(counter(7), kinds)
 	first := c.Set(configMaps, configMap("default", "a", "1"))
 	if first.GetResourceVersion() != fmt.Sprint(7<<CountBits+2) {
 		t.Errorf("the first object has version %s", first.GetResourceVersion())
@@ -65,7 +67,7 @@ func TestCacheSetAndDelete(t *testing.T) {
 }
 
 func TestCacheList(t *testing.T) {
-	c := NewCache(counter(1))
+	c := New(counter(1), kinds)
 	for _, name := range []string{"b/x", "a/y", "a/x"} {
 		ns, n, _ := strings.Cut(name, "/")
 		cm := configMap(ns, n, "")
@@ -102,8 +104,8 @@ func TestCacheList(t *testing.T) {
 // over.
 func TestHistoryIsBounded(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
-		c := NewCache(counter(1))
-		start := c.currentVersion()
+		c := New(counter(1), kinds)
+		start := c.CurrentVersion()
 		for i := range 3 * maxChanges {
 			c.Set(configMaps, configMap("", "a", fmt.Sprint("v", i)))
 		}
@@ -113,7 +115,7 @@ func TestHistoryIsBounded(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		c.Set(configMaps, configMap("", "a", "new"))
-		if _, _, _, err := c.changesSince(configMaps, start); !apierrors.IsResourceExpired(err) {
+		if _, _, _, err := c.ChangesSince(configMaps, start); !apierrors.IsResourceExpired(err) {
 			t.Errorf("a reader from before the history got %v", err)
 		}
 		if n := changesOf(t, c, c.stores[configMaps].history.floor); n != maxChanges {
@@ -125,11 +127,11 @@ func TestHistoryIsBounded(t *testing.T) {
 // Without news the history ends, too. A client that has seen all of it goes on.
 func TestHistoryExpires(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
-		c := NewCache(counter(1))
-		start := c.currentVersion()
+		c := New(counter(1), kinds)
+		start := c.CurrentVersion()
 		replaced := weak.Make(c.Set(configMaps, configMap("", "a", "1")).(*corev1.ConfigMap))
 		c.Set(configMaps, configMap("", "a", "2"))
-		seen := c.currentVersion()
+		seen := c.CurrentVersion()
 		time.Sleep(maxHistoryAge)
 		c.Expire()
 		if n := changesOf(t, c, start); n != 2 {
@@ -140,7 +142,7 @@ func TestHistoryExpires(t *testing.T) {
 		if goruntime.GC(); replaced.Value() != nil {
 			t.Error("the replaced object is still in memory")
 		}
-		if _, _, _, err := c.changesSince(configMaps, seen-1); !apierrors.IsResourceExpired(err) {
+		if _, _, _, err := c.ChangesSince(configMaps, seen-1); !apierrors.IsResourceExpired(err) {
 			t.Errorf("a client that has missed a change got %v", err)
 		}
 		c.Set(configMaps, configMap("", "a", "3"))
@@ -154,14 +156,14 @@ func TestHistoryExpires(t *testing.T) {
 func TestHistoryShrinksAfterABurst(t *testing.T) {
 	for _, tt := range []struct{ objects, kept int }{{1, 3}, {40, 10}} {
 		simtest.Run(t, func(t *testing.T) {
-			c := NewCache(counter(1))
+			c := New(counter(1), kinds)
 			set := func(name, value int) {
 				c.Set(configMaps, configMap("", fmt.Sprintf("c%02d", name), fmt.Sprintf("%0*d", settledHistoryBytes/4, value)))
 			}
 			for name := range tt.objects {
 				set(name, 0)
 			}
-			start := c.currentVersion()
+			start := c.CurrentVersion()
 			for value := range 30 {
 				set(0, value+1)
 			}
@@ -175,7 +177,7 @@ func TestHistoryShrinksAfterABurst(t *testing.T) {
 			if n := changesOf(t, c, c.stores[configMaps].history.floor); n != tt.kept {
 				t.Errorf("with %d objects, %d changes are kept later, want %d", tt.objects, n, tt.kept)
 			}
-			if _, _, _, err := c.changesSince(configMaps, start); !apierrors.IsResourceExpired(err) {
+			if _, _, _, err := c.ChangesSince(configMaps, start); !apierrors.IsResourceExpired(err) {
 				t.Errorf("a client that has missed the burst got %v", err)
 			}
 		})
@@ -183,7 +185,7 @@ func TestHistoryShrinksAfterABurst(t *testing.T) {
 }
 
 func TestHistoryKeepsASpecOnce(t *testing.T) {
-	c := NewCache(counter(1))
+	c := New(counter(1), kinds)
 	set := func(image string, phase corev1.PodPhase) *corev1.Pod {
 		return c.Set(schema.GroupResource{Resource: "pods"}, &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Name: "a", Labels: map[string]string{"image": image}},
@@ -202,8 +204,8 @@ func TestHistoryKeepsASpecOnce(t *testing.T) {
 // changesOf reads all changes after a version.
 func changesOf(t *testing.T, c *Cache, version uint64) (n int) {
 	t.Helper()
-	for version != c.currentVersion() {
-		changes, upTo, _, err := c.changesSince(configMaps, version)
+	for version != c.CurrentVersion() {
+		changes, upTo, _, err := c.ChangesSince(configMaps, version)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -214,7 +216,7 @@ func changesOf(t *testing.T, c *Cache, version uint64) (n int) {
 
 // The states that were weigh no more than the bound, or than the ones that are.
 func TestHistoryIsLight(t *testing.T) {
-	c := NewCache(counter(1))
+	c := New(counter(1), kinds)
 	big := strings.Repeat("x", maxHistoryBytes/4)
 	for i := range 9 {
 		c.Set(configMaps, configMap("", "a", big+fmt.Sprint(i)))
@@ -239,12 +241,12 @@ func TestHistoryIsLight(t *testing.T) {
 }
 
 func TestForeignVersions(t *testing.T) {
-	c := NewCache(counter(2))
+	c := New(counter(2), kinds)
 	for _, version := range []uint64{5, 1<<CountBits + 1, 3<<CountBits + 1, 2 << 48} {
-		if _, _, _, err := c.changesSince(configMaps, version); !apierrors.IsResourceExpired(err) {
+		if _, _, _, err := c.ChangesSince(configMaps, version); !apierrors.IsResourceExpired(err) {
 			t.Errorf("version %d of another agent: %v", version, err)
 		}
-		if _, err := c.snapshotAt(configMaps, version); !apierrors.IsResourceExpired(err) {
+		if _, err := c.SnapshotAt(configMaps, version); !apierrors.IsResourceExpired(err) {
 			t.Errorf("version %d of another agent: %v", version, err)
 		}
 	}
@@ -253,9 +255,9 @@ func TestForeignVersions(t *testing.T) {
 // At every version that the history reaches, the past can be listed, and the changes from there lead to the present.
 func TestSnapshotAt(t *testing.T) {
 	simtest.Check(t, func(rt *rapid.T) {
-		c := NewCache(counter(1))
+		c := New(counter(1), kinds)
 		type state = map[string]string
-		then := map[uint64]state{c.currentVersion(): {}}
+		then := map[uint64]state{c.CurrentVersion(): {}}
 		now := state{}
 		for range rapid.IntRange(1, 60).Draw(rt, "steps") {
 			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "name")
@@ -274,29 +276,29 @@ func TestSnapshotAt(t *testing.T) {
 			for k, v := range now {
 				copied[k] = v
 			}
-			then[c.currentVersion()] = copied
+			then[c.CurrentVersion()] = copied
 		}
 		for version, want := range then {
-			past, err := c.snapshotAt(configMaps, version)
+			past, err := c.SnapshotAt(configMaps, version)
 			if err != nil {
 				rt.Fatal(err)
 			}
 			got := state{}
-			for _, o := range objectsOf(past.selectEntries(selection{})) {
+			for _, o := range ObjectsOf(past.SelectEntries(Selection{})) {
 				got[o.GetName()] = o.(*corev1.ConfigMap).Data["v"]
 			}
 			if fmt.Sprint(got) != fmt.Sprint(want) {
 				rt.Fatalf("at %d: %v, want %v", version, got, want)
 			}
-			changes, _, _, err := c.changesSince(configMaps, version)
+			changes, _, _, err := c.ChangesSince(configMaps, version)
 			if err != nil {
 				rt.Fatal(err)
 			}
 			for _, ch := range changes {
-				if ch.kind == watch.Deleted {
-					delete(got, ch.current.GetName())
+				if ch.Kind == watch.Deleted {
+					delete(got, ch.Current.GetName())
 				} else {
-					got[ch.current.GetName()] = ch.current.object().(*corev1.ConfigMap).Data["v"]
+					got[ch.Current.GetName()] = ch.Current.Object().(*corev1.ConfigMap).Data["v"]
 				}
 			}
 			if fmt.Sprint(got) != fmt.Sprint(now) {
@@ -304,34 +306,4 @@ func TestSnapshotAt(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestUnknownFieldsAreRefused(t *testing.T) {
-	for _, r := range resources {
-		if r.Table == nil {
-			continue
-		}
-		obj, err := codecs.newObject(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range r.Fields.names {
-			sel, err := newSelection(r, "", "", name+"!=x")
-			if err != nil {
-				t.Errorf("%s: %v", r.Name, err)
-				continue
-			}
-			if _, ok := sel.fieldSet(obj)[name]; !ok {
-				t.Errorf("%s: %s is accepted but has no value", r.Name, name)
-			}
-		}
-		for name := range (selection{resource: r}).fieldSet(obj) {
-			if !r.Fields.supports(name, true) {
-				t.Errorf("%s: %s has a value but is refused", r.Name, name)
-			}
-		}
-		if _, err := newSelection(r, "", "", "spec.nonsense=1"); err == nil {
-			t.Errorf("%s: an unknown field was accepted", r.Name)
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package api
+package cache
 
 import (
 	"reflect"
@@ -28,34 +28,34 @@ const (
 	settledHistoryBytes = 32 << 10
 )
 
-// change is one change of an object in a resource's history.
-type change struct {
-	version uint64
+// Change is one change of an object in a resource's history.
+type Change struct {
+	Version uint64
 	at      time.Time
-	kind    watch.EventType // Added, Modified or Deleted
-	// current is the state after the change; for a deletion, the last state with the deletion's resourceVersion.
-	current entry
-	// previous is the state before the change; zero for Added. Only the history still holds it.
-	previous entry
+	Kind    watch.EventType // Added, Modified or Deleted
+	// Current is the state after the change; for a deletion, the last state with the deletion's resourceVersion.
+	Current Entry
+	// Previous is the state before the change; zero for Added. Only the history still holds it.
+	Previous Entry
 }
 
 // history holds the newest changes of a resource, oldest first. It has every change after floor.
 type history struct {
-	changes []change
+	changes []Change
 	floor   uint64
 	bytes   int // size of the previous states
 }
 
 // recordChange appends a change, drops the oldest ones over the bounds (never the newest), and wakes watchers.
-func (s *resourceStore) recordChange(ch change) {
+func (s *resourceStore) recordChange(ch Change) {
 	ch.at = time.Now()
-	if ch.kind != watch.Deleted {
-		s.bytes += ch.current.size()
+	if ch.Kind != watch.Deleted {
+		s.bytes += ch.Current.Size()
 	}
-	s.bytes -= ch.previous.size()
+	s.bytes -= ch.Previous.Size()
 	h := &s.history
 	h.changes = append(h.changes, ch)
-	h.bytes += ch.previous.size()
+	h.bytes += ch.Previous.Size()
 	for len(h.changes) > 1 && (h.bytes > max(maxHistoryBytes, s.bytes) || (len(h.changes) > maxChanges && ch.at.Sub(h.changes[0].at) > minHistoryAge)) {
 		h.dropOldest()
 	}
@@ -67,11 +67,11 @@ func (s *resourceStore) recordChange(ch change) {
 		s.local.apply(ch)
 	}
 	if s.observer != nil {
-		current, _ := ch.current.named.(Object)
-		if ch.kind == watch.Deleted {
+		current, _ := ch.Current.named.(Object)
+		if ch.Kind == watch.Deleted {
 			current = nil
 		}
-		s.observer(types.NamespacedName{Namespace: ch.current.GetNamespace(), Name: ch.current.GetName()}, current)
+		s.observer(types.NamespacedName{Namespace: ch.Current.GetNamespace(), Name: ch.Current.GetName()}, current)
 	}
 }
 
@@ -131,16 +131,16 @@ func (h *history) expire(now time.Time, settledBytes int) {
 
 // dropOldest drops one change, and releases its objects to the garbage collector.
 func (h *history) dropOldest() {
-	h.bytes -= h.changes[0].previous.size()
-	h.floor = h.changes[0].version
-	h.changes[0] = change{}
+	h.bytes -= h.changes[0].Previous.Size()
+	h.floor = h.changes[0].Version
+	h.changes[0] = Change{}
 	h.changes = h.changes[1:]
 	if len(h.changes) == 0 {
 		h.changes = nil
 	}
 }
 
-func (h *history) changesAfter(version uint64) []change {
-	i := sort.Search(len(h.changes), func(i int) bool { return h.changes[i].version > version })
+func (h *history) changesAfter(version uint64) []Change {
+	i := sort.Search(len(h.changes), func(i int) bool { return h.changes[i].Version > version })
 	return h.changes[i:]
 }

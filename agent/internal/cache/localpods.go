@@ -1,4 +1,4 @@
-package api
+package cache
 
 import (
 	corev1 "k8s.io/api/core/v1"
@@ -14,11 +14,11 @@ type localPods struct {
 	store *resourceStore
 }
 
-// localPodsKey is the key of localPods.store in the Cache. No path refers to it.
-var localPodsKey = corev1.Resource("pods/local")
+// LocalPods is the key of localPods.store in the Cache. No path refers to it.
+var LocalPods = corev1.Resource("pods/local")
 
-// indexLocalPods starts to keep the pods of a node in their own store. The pods of this node must be Objects, not Recipes.
-func (c *Cache) indexLocalPods(node string) {
+// IndexLocalPods starts to keep the pods of a node in their own store. The pods of this node must be Objects, not Recipes.
+func (c *Cache) IndexLocalPods(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all := c.storeFor(corev1.Resource("pods"))
@@ -26,50 +26,50 @@ func (c *Cache) indexLocalPods(node string) {
 		return
 	}
 	local := &localPods{node: node, store: &resourceStore{entries: newEntries(), history: history{floor: c.last}}}
-	all.entries.Ascend(func(e entry) bool {
+	all.entries.Ascend(func(e Entry) bool {
 		if local.includes(e) {
 			local.store.entries.ReplaceOrInsert(e)
-			local.store.bytes += e.size()
+			local.store.bytes += e.Size()
 		}
 		return true
 	})
-	all.local, c.stores[localPodsKey] = local, local.store
+	all.local, c.stores[LocalPods] = local, local.store
 }
 
-// sourceOf returns the key of the smallest store that has all objects of a selection.
-func (c *Cache) sourceOf(sel selection) schema.GroupResource {
-	gr := sel.resource.GroupResource()
-	if sel.fields == nil {
+// SourceOf returns the key of the smallest store that has all objects of a selection.
+func (c *Cache) SourceOf(sel Selection) schema.GroupResource {
+	gr := sel.Resource
+	if sel.Fields == nil {
 		return gr
 	}
-	node, exact := sel.fields.RequiresExactMatch("spec.nodeName")
+	node, exact := sel.Fields.RequiresExactMatch("spec.nodeName")
 	if !exact {
 		return gr
 	}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if s, ok := c.stores[gr]; ok && s.local != nil && s.local.node == node {
-		return localPodsKey
+		return LocalPods
 	}
 	return gr
 }
 
-func (l *localPods) includes(e entry) bool {
+func (l *localPods) includes(e Entry) bool {
 	pod, ok := e.named.(*corev1.Pod)
 	return ok && pod.Spec.NodeName == l.node
 }
 
 // apply repeats a change of the store of all pods, if it concerns this host. The caller holds the cache's lock.
-func (l *localPods) apply(ch change) {
+func (l *localPods) apply(ch Change) {
 	switch {
-	case ch.kind != watch.Deleted && l.includes(ch.current):
-		l.store.put(ch.current)
-	case l.includes(ch.previous):
-		final := ch.current
-		if ch.kind != watch.Deleted { // a pod of another host has taken the name
-			final = ch.previous.withVersion(ch.version)
+	case ch.Kind != watch.Deleted && l.includes(ch.Current):
+		l.store.put(ch.Current)
+	case l.includes(ch.Previous):
+		final := ch.Current
+		if ch.Kind != watch.Deleted { // a pod of another host has taken the name
+			final = ch.Previous.WithVersion(ch.Version)
 		}
-		l.store.entries.Delete(ch.previous)
-		l.store.recordChange(change{version: ch.version, kind: watch.Deleted, current: final, previous: ch.previous})
+		l.store.entries.Delete(ch.Previous)
+		l.store.recordChange(Change{Version: ch.Version, Kind: watch.Deleted, Current: final, Previous: ch.Previous})
 	}
 }

@@ -1,4 +1,4 @@
-package api
+package cache
 
 import (
 	"cmp"
@@ -6,17 +6,24 @@ import (
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
-
-	"github.com/picketd/picket/internal/spec/decodelimit"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
 // selectableFields are the field selectors of a resource besides metadata.name and metadata.namespace.
 type selectableFields struct {
 	names    []string
 	valuesOf func(Object) fields.Set
+}
+
+var selectable = map[schema.GroupResource]selectableFields{
+	corev1.Resource("events"):     eventFields,
+	corev1.Resource("namespaces"): namespaceFields,
+	corev1.Resource("nodes"):      nodeFields,
+	corev1.Resource("pods"):       podFields,
+	corev1.Resource("secrets"):    secretFields,
+	corev1.Resource("services"):   serviceFields,
 }
 
 var podFields = selectableFields{
@@ -90,87 +97,62 @@ var eventFields = selectableFields{
 	},
 }
 
-// selection selects objects of a resource for a list, watch or deletion. The zero value selects all.
-type selection struct {
-	resource  *resource
-	namespace string // "": all
-	labels    labels.Selector
-	fields    fields.Selector
-	// name is set if the field selector matches exactly one name, as in most watches of kubectl.
-	name string
-	// only has the objects that the caller may see; nil means all.
-	only map[objectKey]bool
+// Selection selects objects of a resource for a list, watch or deletion. The zero value selects all.
+type Selection struct {
+	Resource  schema.GroupResource
+	Namespace string // "": all
+	Labels    labels.Selector
+	Fields    fields.Selector
+	// Name is set if the field selector matches exactly one name, as in most watches of kubectl.
+	Name string
+	// Only has the objects that the caller may see; nil means all.
+	Only map[Key]bool
 }
 
-// newSelection parses the selectors of a list or watch. Unknown fields are refused: ignoring one would select too much.
-func newSelection(r *resource, namespace, labelSelector, fieldSelector string) (selection, error) {
-	asked := r
-	r = r.storedAs()
-	s := selection{resource: r, namespace: namespace}
-	err := cmp.Or(decodelimit.Selector(labelSelector), decodelimit.Selector(fieldSelector))
-	if err != nil {
-		return s, apierrors.NewBadRequest(err.Error())
-	}
-	s.labels, err = labels.Parse(labelSelector)
-	if err != nil {
-		return s, apierrors.NewBadRequest(err.Error())
-	}
-	s.fields, err = fields.ParseAndTransformSelector(fieldSelector, asked.storedField)
-	if err != nil {
-		return s, apierrors.NewBadRequest(err.Error())
-	}
-	for _, requirement := range s.fields.Requirements() {
-		if !r.Fields.supports(requirement.Field, r.Namespaced) {
-			return s, apierrors.NewBadRequest("field label not supported: " + requirement.Field)
-		}
-	}
-	s.name, _ = s.fields.RequiresExactMatch("metadata.name")
-	return s, nil
-}
-
-func (f selectableFields) supports(field string, namespaced bool) bool {
+// IsSelectable reports whether a field selector of a resource may use a field.
+func IsSelectable(gr schema.GroupResource, field string, namespaced bool) bool {
 	if field == "metadata.name" || (field == "metadata.namespace" && namespaced) {
 		return true
 	}
-	return slices.Contains(f.names, field)
+	return slices.Contains(selectable[gr].names, field)
 }
 
-func (s selection) isEmpty() bool {
-	return s.only == nil && (s.labels == nil || s.labels.Empty()) && (s.fields == nil || s.fields.Empty())
+func (s Selection) IsEmpty() bool {
+	return s.Only == nil && (s.Labels == nil || s.Labels.Empty()) && (s.Fields == nil || s.Fields.Empty())
 }
 
-// matchesEntry reports whether an entry is selected. It builds the object of a Recipe only if necessary.
-func (s selection) matchesEntry(e entry) bool {
-	if e.named == nil || (s.namespace != "" && e.GetNamespace() != s.namespace) || (s.name != "" && e.GetName() != s.name) {
+// MatchesEntry reports whether an entry is selected. It builds the object of a Recipe only if necessary.
+func (s Selection) MatchesEntry(e Entry) bool {
+	if e.named == nil || (s.Namespace != "" && e.GetNamespace() != s.Namespace) || (s.Name != "" && e.GetName() != s.Name) {
 		return false
 	}
-	if s.only != nil && !s.only[objectKey{e.GetNamespace(), e.GetName()}] {
+	if s.Only != nil && !s.Only[Key{e.GetNamespace(), e.GetName()}] {
 		return false
 	}
-	if s.isEmpty() {
+	if s.IsEmpty() {
 		return true
 	}
-	if r, ok := e.named.(Recipe); ok && r.Excluded(s.labels, s.fields) {
+	if r, ok := e.named.(Recipe); ok && r.Excluded(s.Labels, s.Fields) {
 		return false
 	}
-	return s.matches(e.object())
+	return s.Matches(e.Object())
 }
 
-// matches reports whether the object is selected. It is on the hot path of lists and watches, so it builds the field set lazily.
-func (s selection) matches(obj Object) bool {
-	if obj == nil || (s.namespace != "" && obj.GetNamespace() != s.namespace) || (s.name != "" && obj.GetName() != s.name) {
+// Matches reports whether the object is selected. It is on the hot path of lists and watches, so it builds the field set lazily.
+func (s Selection) Matches(obj Object) bool {
+	if obj == nil || (s.Namespace != "" && obj.GetNamespace() != s.Namespace) || (s.Name != "" && obj.GetName() != s.Name) {
 		return false
 	}
-	if s.labels != nil && !s.labels.Empty() && !s.labels.Matches(labels.Set(obj.GetLabels())) {
+	if s.Labels != nil && !s.Labels.Empty() && !s.Labels.Matches(labels.Set(obj.GetLabels())) {
 		return false
 	}
-	return s.fields == nil || s.fields.Empty() || s.fields.Matches(s.fieldSet(obj))
+	return s.Fields == nil || s.Fields.Empty() || s.Fields.Matches(s.fieldSet(obj))
 }
 
-func (s selection) fieldSet(obj Object) fields.Set {
+func (s Selection) fieldSet(obj Object) fields.Set {
 	set := fields.Set{}
-	if s.resource.Fields.valuesOf != nil {
-		set = s.resource.Fields.valuesOf(obj)
+	if f, ok := selectable[s.Resource]; ok {
+		set = f.valuesOf(obj)
 	}
 	set["metadata.name"] = obj.GetName()
 	set["metadata.namespace"] = obj.GetNamespace()

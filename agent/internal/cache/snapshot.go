@@ -1,4 +1,4 @@
-package api
+package cache
 
 import (
 	"iter"
@@ -7,23 +7,23 @@ import (
 	"k8s.io/utils/third_party/forked/golang/btree"
 )
 
-// snapshot is the state of a resource at a resourceVersion. It shares memory with the cache, and never changes.
-type snapshot struct {
-	entries *btree.BTree[entry]
-	version uint64
+// Snapshot is the state of a resource at a resourceVersion. It shares memory with the cache, and never changes.
+type Snapshot struct {
+	entries *btree.BTree[Entry]
+	Version uint64
 }
 
-// selectEntries returns all selected entries, sorted by namespace and name.
-func (s snapshot) selectEntries(sel selection) []entry {
-	list, _ := s.page(sel, objectKey{}, 0)
+// SelectEntries returns all selected entries, sorted by namespace and name.
+func (s Snapshot) SelectEntries(sel Selection) []Entry {
+	list, _ := s.Page(sel, Key{}, 0)
 	return list
 }
 
-// page returns up to limit selected entries after a key, and whether there are more. A limit of 0 means no limit. Without selectors its
+// Page returns up to limit selected entries after a key, and whether there are more. A limit of 0 means no limit. Without selectors its
 // cost is proportional to the result.
-func (s snapshot) page(sel selection, after objectKey, limit int) (list []entry, more bool) {
-	s.ascend(sel.namespace, after, func(e entry) bool {
-		if !sel.matchesEntry(e) {
+func (s Snapshot) Page(sel Selection, after Key, limit int) (list []Entry, more bool) {
+	s.Ascend(sel.Namespace, after, func(e Entry) bool {
+		if !sel.MatchesEntry(e) {
 			return true
 		}
 		more = limit > 0 && len(list) == limit
@@ -35,22 +35,22 @@ func (s snapshot) page(sel selection, after objectKey, limit int) (list []entry,
 	return list, more
 }
 
-// count returns how many entries of a namespace ("" is all) come after a key.
-func (s snapshot) count(namespace string, after objectKey) (n int64) {
-	if namespace == "" && after == (objectKey{}) {
+// Count returns how many entries of a namespace ("" is all) come after a key.
+func (s Snapshot) Count(namespace string, after Key) (n int64) {
+	if namespace == "" && after == (Key{}) {
 		return int64(s.entries.Len())
 	}
-	s.ascend(namespace, after, func(entry) bool { n++; return true })
+	s.Ascend(namespace, after, func(Entry) bool { n++; return true })
 	return n
 }
 
-// ascend calls f for the entries of a namespace after a key, until it returns false.
-func (s snapshot) ascend(namespace string, after objectKey, f func(entry) bool) {
-	if namespace > after.namespace {
-		after = objectKey{namespace: namespace}
+// Ascend calls f for the entries of a namespace after a key, until it returns false.
+func (s Snapshot) Ascend(namespace string, after Key, f func(Entry) bool) {
+	if namespace > after.Namespace {
+		after = Key{Namespace: namespace}
 	}
 	first := true
-	s.entries.AscendGreaterOrEqual(entry{named: after}, func(e entry) bool {
+	s.entries.AscendGreaterOrEqual(Entry{named: after}, func(e Entry) bool {
 		if first && compareKeys(e.named, after) == 0 {
 			return true
 		}
@@ -59,19 +59,21 @@ func (s snapshot) ascend(namespace string, after objectKey, f func(entry) bool) 
 	})
 }
 
-// iterObjects yields the objects of entries, building them one at a time.
-func iterObjects(entries []entry) iter.Seq[Object] {
+// IterObjects yields the objects of entries, building them one at a time.
+func IterObjects(entries []Entry) iter.Seq[Object] {
 	return func(yield func(Object) bool) {
 		for _, e := range entries {
-			if !yield(e.object()) {
+			if !yield(e.Object()) {
 				return
 			}
 		}
 	}
 }
 
-func objectsOf(entries []entry) []Object { return slices.Collect(iterObjects(entries)) }
+// ObjectsOf builds the objects of entries.
+func ObjectsOf(entries []Entry) []Object { return slices.Collect(IterObjects(entries)) }
 
-func sortObjects(objects []Object) {
+// SortObjects sorts by namespace and name.
+func SortObjects(objects []Object) {
 	slices.SortFunc(objects, func(a, b Object) int { return compareKeys(a, b) })
 }

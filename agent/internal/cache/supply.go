@@ -1,4 +1,4 @@
-package api
+package cache
 
 import (
 	"sync"
@@ -64,15 +64,15 @@ func (c *Cache) fillFromSupply(s *resourceStore) {
 }
 
 // findEntry returns an entry. On a cache miss it consults the resource's Supply.
-func (c *Cache) findEntry(gr schema.GroupResource, key objectKey) (entry, bool) {
+func (c *Cache) findEntry(gr schema.GroupResource, key Key) (Entry, bool) {
 	for asked := false; ; asked = true {
 		c.mu.RLock()
 		s, ok := c.stores[gr]
 		if !ok {
 			c.mu.RUnlock()
-			return entry{}, false
+			return Entry{}, false
 		}
-		e, found := s.entries.Get(entry{named: key})
+		e, found := s.entries.Get(Entry{named: key})
 		complete := s.supply == nil || s.complete
 		c.mu.RUnlock()
 		if _, isRecipe := e.named.(Recipe); isRecipe || (!found && !complete) {
@@ -81,7 +81,7 @@ func (c *Cache) findEntry(gr schema.GroupResource, key objectKey) (entry, bool) 
 		if found || complete || asked {
 			return e, found
 		}
-		s.supply.Find(key.namespace, key.name)
+		s.supply.Find(key.Namespace, key.Name)
 	}
 }
 
@@ -93,11 +93,11 @@ func (c *Cache) Add(gr schema.GroupResource, recipes []Recipe) {
 	s := c.storeFor(gr)
 	c.last = c.next()
 	for _, r := range recipes {
-		e := entry{r, c.last}
+		e := Entry{r, c.last}
 		if other, taken := s.entries.ReplaceOrInsert(e); taken {
 			s.entries.ReplaceOrInsert(other)
 		} else {
-			s.bytes += e.size()
+			s.bytes += e.Size()
 		}
 	}
 }
@@ -107,7 +107,7 @@ func (c *Cache) SetRecipe(gr schema.GroupResource, r Recipe) Recipe {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.storeFor(gr)
-	known, _ := s.entries.Get(entry{named: r})
+	known, _ := s.entries.Get(Entry{named: r})
 	if old, ok := known.named.(Recipe); ok && old.Same(r) {
 		return old
 	}
@@ -115,7 +115,7 @@ func (c *Cache) SetRecipe(gr schema.GroupResource, r Recipe) Recipe {
 		return r
 	}
 	c.last = c.next()
-	s.put(entry{r, c.last})
+	s.put(Entry{r, c.last})
 	return r
 }
 
@@ -124,7 +124,7 @@ func (c *Cache) DeleteRecipe(gr schema.GroupResource, r Recipe) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.storeFor(gr)
-	if old, _ := s.entries.Get(entry{named: r}); old.named == named(r) {
+	if old, _ := s.entries.Get(Entry{named: r}); old.named == named(r) {
 		c.removeLocked(s, old)
 	}
 }
@@ -139,10 +139,10 @@ func (c *Cache) Release(gr schema.GroupResource, unasked time.Duration) bool {
 	}
 	kept := newEntries()
 	s.bytes = 0
-	s.entries.Ascend(func(e entry) bool {
+	s.entries.Ascend(func(e Entry) bool {
 		if _, isRecipe := e.named.(Recipe); !isRecipe {
 			kept.ReplaceOrInsert(e)
-			s.bytes += e.size()
+			s.bytes += e.Size()
 		}
 		return true
 	})
@@ -158,7 +158,7 @@ func (c *Cache) Stored(gr schema.GroupResource) (list []Object) {
 	if !ok {
 		return nil
 	}
-	s.entries.Ascend(func(e entry) bool {
+	s.entries.Ascend(func(e Entry) bool {
 		if obj, ok := e.named.(Object); ok {
 			list = append(list, obj)
 		}

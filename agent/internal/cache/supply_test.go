@@ -1,4 +1,4 @@
-package api
+package cache
 
 import (
 	"fmt"
@@ -62,11 +62,11 @@ func (s *shelf) Find(_, name string) {
 // A Supply fills the cache for a request, and may drop everything when nobody asks any more. A watch that began before cannot go on.
 func TestSupply(t *testing.T) {
 	simtest.Run(t, func(t *testing.T) {
-		c := NewCache(counter(1))
+		c := New(counter(1), kinds)
 		s := &shelf{cache: c}
 		c.Supply(configMaps, s)
 		c.Set(configMaps, configMap("default", "c", "stored"))
-		start := c.currentVersion()
+		start := c.CurrentVersion()
 		if _, ok := c.Get(configMaps, "default", "x"); ok || c.Len(configMaps) != 1 {
 			t.Errorf("a missing object is found, and the cache holds %d", c.Len(configMaps))
 		}
@@ -77,13 +77,13 @@ func TestSupply(t *testing.T) {
 		if len(objects) != 3 || s.fills != 1 || objects[2].(*corev1.ConfigMap).Data["v"] != "stored" {
 			t.Errorf("%d fills give %v", s.fills, objects)
 		}
-		if _, _, _, err := c.changesSince(configMaps, start); !apierrors.IsResourceExpired(err) {
+		if _, _, _, err := c.ChangesSince(configMaps, start); !apierrors.IsResourceExpired(err) {
 			t.Errorf("a watch from before the fill: %v", err)
 		}
-		listed := c.currentVersion()
+		listed := c.CurrentVersion()
 		c.SetRecipe(configMaps, recipe{configMap("default", "a", "supplied")}) // the same
 		c.SetRecipe(configMaps, recipe{configMap("default", "a", "changed")})
-		if changes, _, _, err := c.changesSince(configMaps, listed); err != nil || len(changes) != 1 || changes[0].current.object().(*corev1.ConfigMap).Data["v"] != "changed" {
+		if changes, _, _, err := c.ChangesSince(configMaps, listed); err != nil || len(changes) != 1 || changes[0].Current.Object().(*corev1.ConfigMap).Data["v"] != "changed" {
 			t.Errorf("the changes since the fill: %v, %v", changes, err)
 		}
 		time.Sleep(time.Minute)
@@ -93,7 +93,7 @@ func TestSupply(t *testing.T) {
 		if !c.Release(configMaps, time.Minute) || c.Len(configMaps) != 1 || len(c.Stored(configMaps)) != 1 {
 			t.Errorf("after the release the cache holds %d", c.Len(configMaps))
 		}
-		if _, _, _, err := c.changesSince(configMaps, listed); !apierrors.IsResourceExpired(err) || s.fills != 2 {
+		if _, _, _, err := c.ChangesSince(configMaps, listed); !apierrors.IsResourceExpired(err) || s.fills != 2 {
 			t.Errorf("a watch from before the release: %v after %d fills", err, s.fills)
 		}
 	})
@@ -101,7 +101,7 @@ func TestSupply(t *testing.T) {
 
 // An object that has the name of a recipe hides it, and is not deleted with it.
 func TestRecipeOfATakenName(t *testing.T) {
-	c := NewCache(counter(1))
+	c := New(counter(1), kinds)
 	r := recipe{configMap("default", "a", "made")}
 	c.SetRecipe(configMaps, r)
 	c.Set(configMaps, configMap("default", "a", "stored"))

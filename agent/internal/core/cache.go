@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -16,7 +16,7 @@ import (
 )
 
 // ConfigReader returns ConfigMaps, Secrets, RuntimeClasses and Services to the pods' workers. It reads the cache, never the loop.
-type ConfigReader struct{ Cache *api.Cache }
+type ConfigReader struct{ Cache *cache.Cache }
 
 // ConfigMap returns a ConfigMap. The caller must not change it.
 func (c ConfigReader) ConfigMap(namespace, name string) (*corev1.ConfigMap, bool) {

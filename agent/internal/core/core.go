@@ -16,7 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -37,7 +37,7 @@ type Env struct {
 	Store        *cluster.Store  // the fleet's objects
 	Written      objects.Written // package registry maintains it
 	State        *state.State
-	Cache        *api.Cache
+	Cache        *cache.Cache
 	Defaults     podapi.Defaults // the objects that every namespace has
 	Events       *events.Recorder
 	Runtime      ContainerRuntime

@@ -12,7 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -54,8 +54,8 @@ func (e *Env) RetryOnConflict(write func() error) error {
 }
 
 // OnlyStatusDiffers reports whether two versions of a DaemonSet or a Job differ in nothing that a client can write.
-func OnlyStatusDiffers(earlier, later api.Object) bool {
-	withoutStatus := func(o api.Object) any {
+func OnlyStatusDiffers(earlier, later cache.Object) bool {
+	withoutStatus := func(o cache.Object) any {
 		switch o := o.(type) {
 		case *appsv1.DaemonSet:
 			return &appsv1.DaemonSet{ObjectMeta: withoutVersion(o.ObjectMeta), Spec: o.Spec}
@@ -74,7 +74,7 @@ func withoutVersion(meta metav1.ObjectMeta) metav1.ObjectMeta {
 }
 
 // alreadyExists says how to update a Secret or a ConfigMap. Otherwise users delete it first, which leaves nothing to roll back to.
-func alreadyExists(w api.Write) error {
+func alreadyExists(w cache.Write) error {
 	err := apierrors.NewAlreadyExists(w.Resource, w.Name)
 	if w.Resource.Resource == "secrets" || w.Resource.Resource == "configmaps" {
 		err.ErrStatus.Message += ". To update it, end the same command with: --dry-run=client -o yaml | picket apply -f -"
@@ -83,7 +83,7 @@ func alreadyExists(w api.Write) error {
 }
 
 // CheckPreconditions returns an API error if a write does not match the current object.
-func CheckPreconditions(w api.Write, current api.Object, exists bool) error {
+func CheckPreconditions(w cache.Write, current cache.Object, exists bool) error {
 	switch {
 	case w.Create && exists:
 		return alreadyExists(w)

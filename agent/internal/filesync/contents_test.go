@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/manifest"
@@ -21,7 +21,7 @@ func TestFileThatWasTriedByHand(t *testing.T) {
 			o := h.Objects(web)[0]
 			o.SetAnnotations(nil)
 			manifest.Default(o)
-			if _, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: o, Create: true}); err != nil {
+			if _, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: o, Create: true}); err != nil {
 				t.Fatal(err)
 			}
 			h.DeleteWeb()

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -99,7 +99,7 @@ func TestAMovedFileUndoesNothing(t *testing.T) {
 		"set image": func(h, _ *agenttest.GitHost) {
 			ds := h.DaemonSet("web").DeepCopy()
 			ds.Spec.Template.Spec.Containers[0].Image = "busybox:3"
-			_, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds})
+			_, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds})
 			h.Must(err)
 		},
 		"apply of the earlier file": func(h, _ *agenttest.GitHost) { h.Apply(first) },

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/manifest"
@@ -47,7 +47,7 @@ func TestFilesThatAreNotInForce(t *testing.T) {
 			t.Helper()
 			ds := h.DaemonSet("web").DeepCopy()
 			ds.Spec.Template.Spec.Containers[0].Image = image
-			if _, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+			if _, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -12,8 +12,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -26,7 +26,7 @@ func TestFileOnItsWayUndoesNothing(t *testing.T) {
 	setImage := func(t *testing.T, h *agenttest.FleetHost) { // as kubectl rollout undo and set image do: the last-applied annotation stays
 		ds := h.DaemonSet("web").DeepCopy()
 		ds.Spec.Template.Spec.Containers[0].Image = "busybox:good"
-		if _, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+		if _, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 			t.Error(err)
 		}
 	}

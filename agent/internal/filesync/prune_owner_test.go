@@ -7,8 +7,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/prune"
 )
@@ -17,7 +17,7 @@ func TestPruneRespectsANewOwner(t *testing.T) {
 	adoptWithHelm3 := func(h *agenttest.GitHost) { // its patch leaves the last-applied annotation alone
 		ds := h.DaemonSet("web").DeepCopy()
 		metav1.SetMetaDataAnnotation(&ds.ObjectMeta, "meta.helm.sh/release-name", "shop")
-		_, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds})
+		_, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds})
 		h.Must(err)
 	}
 	for name, adopt := range map[string]func(*agenttest.GitHost){

@@ -13,8 +13,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/filesync/pruner"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -298,13 +298,13 @@ func TestPruneKeepsWhatIsUsedOrTakenOver(t *testing.T) {
 		f.awaitWeb(true)
 		restarted := h.DaemonSet("web").DeepCopy()
 		restarted.Spec.Template.Annotations = map[string]string{"kubectl.kubernetes.io/restartedAt": "now"}
-		_, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: restarted})
+		_, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: restarted})
 		h.Must(err)
 		h.Apply(strings.Replace(configMapOf("edited"), "a: b", "a: c", 1))
 		cached, _ := h.Loop.Cache.Get(objects.ResourceConfigMaps, "default", "managed")
-		managed := cached.DeepCopyObject().(api.Object) // as after a server-side apply
+		managed := cached.DeepCopyObject().(cache.Object) // as after a server-side apply
 		managed.SetManagedFields([]metav1.ManagedFieldsEntry{{Manager: "helm", Operation: metav1.ManagedFieldsOperationApply}})
-		_, err = h.Write(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "managed", Object: managed})
+		_, err = h.Write(cache.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "managed", Object: managed})
 		h.Must(err)
 		f.put("web.yaml", "")
 		expect(h, prune.Request{}, "next third web shop:Namespace edited:ChangedByHand managed:ChangedByHand")

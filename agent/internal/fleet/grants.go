@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -27,7 +27,7 @@ import (
 // host, in the current template with the host's override or in the pod that the host still runs, by its unfinished Jobs, and by the
 // bare pods and debug containers that a door has vouched for. Safe for concurrent use.
 type Grants struct {
-	Cache *api.Cache
+	Cache *cache.Cache
 	Fleet *Connection
 }
 
@@ -89,7 +89,7 @@ func (g Grants) RunsAccount(node, namespace, account string) bool {
 
 // anyJob is anyPod for the pods of unfinished Jobs.
 func (g Grants) anyJob(node, namespace string, names func(annotations map[string]string, spec *corev1.PodSpec) bool) bool {
-	return slices.ContainsFunc(g.Cache.List(objects.ResourceJobs, namespace, nil, nil), func(o api.Object) bool {
+	return slices.ContainsFunc(g.Cache.List(objects.ResourceJobs, namespace, nil, nil), func(o cache.Object) bool {
 		j := o.(*batchv1.Job)
 		if manifest.IsJobFinished(j) {
 			return false

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -34,7 +34,7 @@ func (g Grants) mayReadSnapshot(node string, s objects.Snapshot) bool {
 		return false
 	}
 	placement := nodes.ForPlacement(n.(*corev1.Node))
-	runsUser := slices.ContainsFunc(g.Cache.List(objects.ResourceDaemonSets, s.DaemonSet.Namespace, nil, nil), func(o api.Object) bool {
+	runsUser := slices.ContainsFunc(g.Cache.List(objects.ResourceDaemonSets, s.DaemonSet.Namespace, nil, nil), func(o cache.Object) bool {
 		ds := o.(*appsv1.DaemonSet)
 		stored, _ := g.Fleet.Store.Get(objects.Key(manifest.RefOf(ds)))
 		uses := ds.Name == s.DaemonSet.Name || (s.IsShared() && s.IsListedIn(stored.Body))
@@ -50,14 +50,14 @@ func (g Grants) IsUsedHere(s objects.Snapshot) bool {
 		return namespace == s.DaemonSet.Namespace && (s.IsShared() || name == s.DaemonSet.Name)
 	}
 	listing := revisionmeta.Contents{s.Entry: s.ID}.String()
-	lists := func(r api.Object) bool {
+	lists := func(r cache.Object) bool {
 		if !strings.Contains(r.GetAnnotations()[revisionmeta.AnnotationContents], listing) {
 			return false
 		}
 		owner := metav1.GetControllerOfNoCopy(r)
 		return owner != nil && isUser(r.GetNamespace(), owner.Name)
 	}
-	mayRead := func(o api.Object) bool {
+	mayRead := func(o cache.Object) bool {
 		p := o.(*corev1.Pod)
 		owner := metav1.GetControllerOfNoCopy(p)
 		if p.Spec.NodeName != g.Fleet.Settings.Node || owner == nil || owner.Kind != manifest.KindDaemonSet || !isUser(p.Namespace, owner.Name) {

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/wiring"
@@ -32,7 +32,7 @@ func debugNode(h *agenttest.Host, name string, policy corev1.RestartPolicy) erro
 		},
 	}
 	manifest.Default(p)
-	_, err := h.Write(api.Write{Resource: pods.Resource, Namespace: "default", Name: name, Object: p, Create: true})
+	_, err := h.Write(cache.Write{Resource: pods.Resource, Namespace: "default", Name: name, Object: p, Create: true})
 	return err
 }
 
@@ -44,7 +44,7 @@ func debugPod(h *agenttest.Host, p *corev1.Pod, container string) error {
 		EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: container, Image: "busybox:1"},
 	})
 	manifest.Default(p)
-	_, err := h.Write(api.Write{Resource: pods.Resource, Namespace: p.Namespace, Name: p.Name, Object: p, UID: p.UID})
+	_, err := h.Write(cache.Write{Resource: pods.Resource, Namespace: p.Namespace, Name: p.Name, Object: p, UID: p.UID})
 	return err
 }
 
@@ -147,7 +147,7 @@ func TestBarePodGoesWithItsNamespace(t *testing.T) {
 		h.Apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: lab}")
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "look", Namespace: "lab"}}
 		p.Spec.NodeName, p.Spec.Containers = "host-01", []corev1.Container{{Name: "look", Image: "busybox:1"}}
-		if _, err := h.Write(api.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
+		if _, err := h.Write(cache.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
 			t.Fatal(err)
 		}
 		if err := h.Delete(objects.Resources[manifest.KindNamespace], "", "lab"); err != nil {
@@ -229,7 +229,7 @@ func TestLabelledPod(t *testing.T) {
 			p := two.OwnPod().DeepCopy()
 			metav1.SetMetaDataLabel(&p.ObjectMeta, key, value)
 			metav1.SetMetaDataAnnotation(&p.ObjectMeta, "note", "b")
-			_, err := two.Write(api.Write{Resource: pods.Resource, Namespace: p.Namespace, Name: p.Name, Object: p, UID: p.UID})
+			_, err := two.Write(cache.Write{Resource: pods.Resource, Namespace: p.Namespace, Name: p.Name, Object: p, UID: p.UID})
 			return err
 		}
 		if err := label("team", "a"); err != nil {

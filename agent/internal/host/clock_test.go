@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/wiring"
 )
@@ -98,7 +98,7 @@ func TestEndlessGracePeriod(t *testing.T) {
 			t.Fatal("killed at once")
 		}
 		now := int64(0)
-		if _, err := h.Write(api.Write{Resource: pods.Resource, Namespace: "default", Name: first.Name, GracePeriodSeconds: &now}); err != nil {
+		if _, err := h.Write(cache.Write{Resource: pods.Resource, Namespace: "default", Name: first.Name, GracePeriodSeconds: &now}); err != nil {
 			t.Fatal(err)
 		}
 		h.After(time.Minute)

@@ -18,8 +18,8 @@ import (
 	k8sruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -59,7 +59,7 @@ func withReporter(t *testing.T, role string, f func(t *testing.T, r *reporter)) 
 			TypeMeta: metav1.TypeMeta{APIVersion: "rbac.authorization.k8s.io/v1", Kind: "ClusterRoleBinding"}, ObjectMeta: metav1.ObjectMeta{Name: "web"},
 			RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: role}, Subjects: []rbacv1.Subject{{Kind: "ServiceAccount", Namespace: "default", Name: "default"}},
 		}
-		if _, err := r.door.Write(api.Write{Resource: objects.Resources[binding.Kind], Name: "web", Object: binding, Create: true}); err != nil {
+		if _, err := r.door.Write(cache.Write{Resource: objects.Resources[binding.Kind], Name: "web", Object: binding, Create: true}); err != nil {
 			t.Fatal(err)
 		}
 		r.door.Apply(agenttest.WebOf("busybox:1", "automountServiceAccountToken: false")) // the token's volume would be a real mount

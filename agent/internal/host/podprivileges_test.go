@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -81,11 +81,11 @@ func TestPodWithoutATemplateKeepsOnlyTheDevicesOfAnAdmin(t *testing.T) {
 			Spec:       corev1.PodSpec{NodeName: h.Config.Node.Name, HostNetwork: true, Containers: []corev1.Container{{Name: "tool", Image: "busybox:1"}}},
 		}
 		manifest.Default(p)
-		_, err := h.Write(api.Write{Resource: pods.Resource, Namespace: "default", Name: p.Name, Object: p, Create: true})
+		_, err := h.Write(cache.Write{Resource: pods.Resource, Namespace: "default", Name: p.Name, Object: p, Create: true})
 		agenttest.MustSucceed(t, err)
 		p = h.OnlyPod().DeepCopy()
 		p.Labels = map[string]string{"team": "logs"}
-		_, err = h.Write(api.Write{Resource: pods.Resource, Namespace: "default", Name: p.Name, Object: p})
+		_, err = h.Write(cache.Write{Resource: pods.Resource, Namespace: "default", Name: p.Name, Object: p})
 		agenttest.MustSucceed(t, err)
 		h.Stop()
 		h.Boot()

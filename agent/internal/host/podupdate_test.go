@@ -11,8 +11,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/pki"
@@ -100,7 +100,7 @@ func TestDeadlineOfABarePod(t *testing.T) {
 				Containers: []corev1.Container{{Name: "task", Image: "busybox:1"}},
 			}}
 			manifest.Default(p)
-			if _, err := h.Write(api.Write{Resource: pods.Resource, Namespace: "default", Name: name, Object: p, Create: true}); err != nil {
+			if _, err := h.Write(cache.Write{Resource: pods.Resource, Namespace: "default", Name: name, Object: p, Create: true}); err != nil {
 				t.Fatal(err)
 			}
 		}

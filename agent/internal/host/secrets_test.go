@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/manifest"
@@ -103,7 +103,7 @@ func TestSecretsOfBarePods(t *testing.T) {
 		create := func(p *corev1.Pod) {
 			t.Helper()
 			manifest.Default(p)
-			if _, err := plain.Write(api.Write{Resource: pods.Resource, Namespace: p.Namespace, Name: p.Name, Object: p, Create: true}); err != nil {
+			if _, err := plain.Write(cache.Write{Resource: pods.Resource, Namespace: p.Namespace, Name: p.Name, Object: p, Create: true}); err != nil {
 				t.Fatal(err)
 			}
 		}

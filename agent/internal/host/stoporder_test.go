@@ -13,8 +13,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/wiring"
 )
@@ -51,7 +51,7 @@ func containerOf(h *agenttest.Host, name string) string {
 
 func deletePodOf(h *agenttest.Host, name string, grace *int64) {
 	h.T.Helper()
-	if _, err := h.Write(api.Write{Resource: pods.Resource, Namespace: "default", Name: podOf(h, name).Name, GracePeriodSeconds: grace}); err != nil {
+	if _, err := h.Write(cache.Write{Resource: pods.Resource, Namespace: "default", Name: podOf(h, name).Name, GracePeriodSeconds: grace}); err != nil {
 		h.T.Fatal(err)
 	}
 	h.Quiet()

@@ -10,8 +10,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/images/tags"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -32,7 +32,7 @@ func put(h *agenttest.FleetHost, text string) {
 		ref := manifest.RefOf(o)
 		_, exists := h.Loop.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
 		manifest.Default(o)
-		w := api.Write{Resource: objects.Resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists, Author: "tester"}
+		w := cache.Write{Resource: objects.Resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists, Author: "tester"}
 		if _, err := (&wiring.Backend{Loop: h.Loop}).Write(h.T.Context(), w); err != nil {
 			h.T.Fatalf("%s: %v", ref, err)
 		}

@@ -13,8 +13,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/network/podranges"
@@ -59,7 +59,7 @@ func setPodRange(h *agenttest.FleetHost, node, cidr string) error {
 }
 
 func createClusterCIDR(h *agenttest.FleetHost, name, ranges string) error {
-	_, err := h.Write(api.Write{Resource: clustercidr.Resource, Name: name, Object: h.Objects(clusterCIDR(name, ranges))[0], Create: true})
+	_, err := h.Write(cache.Write{Resource: clustercidr.Resource, Name: name, Object: h.Objects(clusterCIDR(name, ranges))[0], Create: true})
 	return err
 }
 

@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
@@ -33,13 +33,13 @@ type Issuer struct {
 	address netip.Addr
 	node    string
 	keyFile string
-	cache   *api.Cache
+	cache   *cache.Cache
 	keys    atomic.Pointer[keys] // nil until LoadKeys has succeeded
 	offered atomic.Bool          // the host is suitable for the API; set by Endpoint
 }
 
 // NewIssuer returns the Issuer of a host. It issues nothing before LoadKeys has succeeded.
-func NewIssuer(address netip.Addr, node, keyFile string, cache *api.Cache) *Issuer {
+func NewIssuer(address netip.Addr, node, keyFile string, cache *cache.Cache) *Issuer {
 	return &Issuer{address: address, node: node, keyFile: keyFile, cache: cache}
 }
 
@@ -65,7 +65,7 @@ func (i *Issuer) Serves(p *corev1.Pod) bool {
 
 // isNeeded reports whether a pod of this host needs a token.
 func (i *Issuer) isNeeded() bool {
-	return slices.ContainsFunc(i.cache.List(pods.Resource, "", nil, fields.OneTermEqualSelector("spec.nodeName", i.node)), func(o api.Object) bool {
+	return slices.ContainsFunc(i.cache.List(pods.Resource, "", nil, fields.OneTermEqualSelector("spec.nodeName", i.node)), func(o cache.Object) bool {
 		p := o.(*corev1.Pod)
 		return !pods.IsFinished(p) && pod.NeedsToken(p, i)
 	})

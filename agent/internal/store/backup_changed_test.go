@@ -14,6 +14,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/manifest/backup"
@@ -79,7 +80,7 @@ func TestRestoreOfHashesThatCannotBeRecomputed(t *testing.T) {
 		edited := before.DeepCopyObject().(*corev1.ConfigMap)
 		edited.Data = map[string]string{"kept": "1", "edited": "2"}
 		api.Manage(before, edited, "kubectl-edit")
-		if _, err := h.Write(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "a", Object: edited}); err != nil {
+		if _, err := h.Write(cache.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "a", Object: edited}); err != nil {
 			t.Fatal(err)
 		}
 		file = h.Backup()
@@ -120,7 +121,7 @@ func TestRestoreOfAnAcceptedChange(t *testing.T) {
 			t.Fatalf("%v: %s %v", outcomes, told, refused)
 		}
 		h.After(time.Minute)
-		if image, revisions := h.OnlyPod().Spec.Containers[0].Image, core.ListCached[api.Object](h.Loop.Env, objects.ResourceRevisions); image != "busybox:2" || len(revisions) != 2 {
+		if image, revisions := h.OnlyPod().Spec.Containers[0].Image, core.ListCached[cache.Object](h.Loop.Env, objects.ResourceRevisions); image != "busybox:2" || len(revisions) != 2 {
 			t.Errorf("%s runs, and there are %d revisions", image, len(revisions))
 		}
 		if now := h.Backup().Objects[0]; now.Verify() != nil || now.Generation != 2 || bytes.Equal(now.Hash, file.Objects[0].Hash) {

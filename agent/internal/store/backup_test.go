@@ -20,8 +20,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/registry"
@@ -34,20 +34,20 @@ import (
 func shown(h *agenttest.Host) map[string]string {
 	h.T.Helper()
 	all := map[string]string{}
-	for _, o := range core.ListCached[api.Object](h.Loop.Env, objects.ResourceRevisions) {
+	for _, o := range core.ListCached[cache.Object](h.Loop.Env, objects.ResourceRevisions) {
 		all["revision "+o.GetNamespace()+"/"+o.GetName()] = text(h, o)
 	}
 	for kind, resource := range manifest.Resources() {
-		for _, o := range core.ListCached[api.Object](h.Loop.Env, resource) {
+		for _, o := range core.ListCached[cache.Object](h.Loop.Env, resource) {
 			all[kind+" "+o.GetNamespace()+"/"+o.GetName()] = text(h, o)
 		}
 	}
 	return all
 }
 
-func text(h *agenttest.Host, o api.Object) string {
+func text(h *agenttest.Host, o cache.Object) string {
 	h.T.Helper()
-	o = o.DeepCopyObject().(api.Object)
+	o = o.DeepCopyObject().(cache.Object)
 	o.SetResourceVersion("")
 	switch o := o.(type) {
 	case *appsv1.DaemonSet:
@@ -200,7 +200,7 @@ func TestRestoreBesideWhatIsThere(t *testing.T) {
 			TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Service"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
 			Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{}}},
 		}
-		if _, err := h.Write(api.Write{Resource: objects.Resources["Service"], Namespace: "shop", Name: "web", Object: invalid, Create: true}); err != nil {
+		if _, err := h.Write(cache.Write{Resource: objects.Resources["Service"], Namespace: "shop", Name: "web", Object: invalid, Create: true}); err != nil {
 			t.Fatal(err)
 		}
 		h.After(time.Minute)
@@ -239,8 +239,8 @@ func TestRestoreBesideWhatIsThere(t *testing.T) {
 		if image := h.OnlyPod().Spec.Containers[0].Image; image != "busybox:2" {
 			t.Errorf("%s runs", image)
 		}
-		if d := h.DaemonSet("web"); d.Generation != 4 || d.Status.ObservedGeneration != 4 || len(core.ListCached[api.Object](h.Loop.Env, objects.ResourceRevisions)) != 3 {
-			t.Errorf("generation %d, %d observed, revisions %v", d.Generation, d.Status.ObservedGeneration, core.ListCached[api.Object](h.Loop.Env, objects.ResourceRevisions))
+		if d := h.DaemonSet("web"); d.Generation != 4 || d.Status.ObservedGeneration != 4 || len(core.ListCached[cache.Object](h.Loop.Env, objects.ResourceRevisions)) != 3 {
+			t.Errorf("generation %d, %d observed, revisions %v", d.Generation, d.Status.ObservedGeneration, core.ListCached[cache.Object](h.Loop.Env, objects.ResourceRevisions))
 		}
 
 		// The host begins anew and reads its manifest file first.
@@ -282,7 +282,7 @@ func TestRestoreOfWhatIsNotKnown(t *testing.T) {
 			t.Errorf("%v: %s", outcomes, told)
 		}
 		for _, resource := range []schema.GroupResource{objects.ResourceDaemonSets, objects.ResourceConfigMaps} {
-			for _, o := range core.ListCached[api.Object](h.Loop.Env, resource) {
+			for _, o := range core.ListCached[cache.Object](h.Loop.Env, resource) {
 				if err := h.Delete(resource, o.GetNamespace(), o.GetName()); err != nil {
 					t.Fatal(err)
 				}

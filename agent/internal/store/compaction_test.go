@@ -16,8 +16,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -36,7 +36,7 @@ func helmRevision(h *agenttest.Host, n int) {
 			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name(n), Labels: map[string]string{"owner": "helm", "status": status}},
 			Type:       "helm.sh/release.v1", Data: map[string][]byte{"release": []byte(status + strings.Repeat("x", 2000))},
 		}
-		w := api.Write{Resource: objects.ResourceSecrets, Namespace: "default", Name: secret.Name, Object: secret, Create: status == "pending"}
+		w := cache.Write{Resource: objects.ResourceSecrets, Namespace: "default", Name: secret.Name, Object: secret, Create: status == "pending"}
 		if _, err := h.Write(w); err != nil {
 			h.T.Fatal(err)
 		}

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/wiring"
 )
 
@@ -23,14 +24,14 @@ type storyAPI struct {
 	*wiring.Backend
 	client *http.Client
 	writes chan func()
-	author string     // all who call through a socket are one user: the history says who it is
-	before api.Object // what the last write found
+	author string       // all who call through a socket are one user: the history says who it is
+	before cache.Object // what the last write found
 	wrote  bool
 	end    func()
 }
 
 // Write has the history's goroutine write, which is the host's loop.
-func (a *storyAPI) Write(_ context.Context, w api.Write) (written api.Object, err error) {
+func (a *storyAPI) Write(_ context.Context, w cache.Write) (written cache.Object, err error) {
 	done := make(chan struct{})
 	a.writes <- func() {
 		defer close(done)
@@ -104,7 +105,7 @@ func (s *story) send(h *storyHost, method, path, contentType string, body []byte
 }
 
 // request sends a change as kubectl does: a new object, a patch of what differs, or all of it, which must be as it was seen.
-func (s *story) request(h *storyHost, resource schema.GroupResource, name string, before, changed api.Object) {
+func (s *story) request(h *storyHost, resource schema.GroupResource, name string, before, changed cache.Object) {
 	s.t.Helper()
 	path := "/api/v1/namespaces/default/" + resource.Resource
 	if resource.Group != "" {

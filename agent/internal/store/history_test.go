@@ -21,8 +21,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/events"
@@ -114,8 +114,8 @@ func (hs *histories) newStory(seed uint64) *story {
 	for i := range 3 + s.random.IntN(5) {
 		s.hosts = append(s.hosts, s.start(fmt.Sprintf("host-%02d", i+1)))
 	}
-	s.write(s.hosts[0], objects.ResourceDaemonSets, "web", func(_ api.Object) api.Object { return s.decoded(agenttest.WebOf("busybox:0", "")) })
-	s.write(s.hosts[0], objects.ResourceConfigMaps, "c", func(_ api.Object) api.Object {
+	s.write(s.hosts[0], objects.ResourceDaemonSets, "web", func(_ cache.Object) cache.Object { return s.decoded(agenttest.WebOf("busybox:0", "")) })
+	s.write(s.hosts[0], objects.ResourceConfigMaps, "c", func(_ cache.Object) cache.Object {
 		return s.decoded("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata: {a: '0', b: '0'}\n")
 	})
 	s.settle()
@@ -190,7 +190,7 @@ func eventsIn(l *wiring.Loop) []string {
 }
 
 // fieldsOfObject are the fields that the edits change, as events name them.
-func fieldsOfObject(o api.Object) map[string]string {
+func fieldsOfObject(o cache.Object) map[string]string {
 	fields := map[string]string{}
 	if o == nil {
 		return fields
@@ -219,13 +219,13 @@ func fieldsOfObject(o api.Object) map[string]string {
 }
 
 // write changes an object through one host, as its own author, and notes what that changed.
-func (s *story) write(h *storyHost, resource schema.GroupResource, name string, change func(api.Object) api.Object) {
+func (s *story) write(h *storyHost, resource schema.GroupResource, name string, change func(cache.Object) cache.Object) {
 	s.t.Helper()
 	s.count++
 	before, exists := h.loop.Cache.Get(resource, "default", name)
-	var current api.Object
+	var current cache.Object
 	if exists {
-		current = before.DeepCopyObject().(api.Object)
+		current = before.DeepCopyObject().(cache.Object)
 	}
 	changed := change(current)
 	if changed == nil {
@@ -238,7 +238,7 @@ func (s *story) write(h *storyHost, resource schema.GroupResource, name string, 
 	}
 }
 
-func (s *story) note(h *storyHost, author string, before api.Object, resource schema.GroupResource, name string) {
+func (s *story) note(h *storyHost, author string, before cache.Object, resource schema.GroupResource, name string) {
 	s.t.Helper()
 	after, _ := h.loop.Cache.Get(resource, "default", name)
 	was, is := fieldsOfObject(before), fieldsOfObject(after)
@@ -259,7 +259,7 @@ func (s *story) note(h *storyHost, author string, before api.Object, resource sc
 func (s *story) edit(h *storyHost) {
 	value := func() string { return strconv.Itoa(s.count) }
 	ds := func(change func(*appsv1.DaemonSet)) {
-		s.write(h, objects.ResourceDaemonSets, "web", func(o api.Object) api.Object { change(o.(*appsv1.DaemonSet)); return o })
+		s.write(h, objects.ResourceDaemonSets, "web", func(o cache.Object) cache.Object { change(o.(*appsv1.DaemonSet)); return o })
 	}
 	names := []string{"a", "b", "d"}
 	name := names[s.random.IntN(len(names))]
@@ -280,9 +280,9 @@ func (s *story) edit(h *storyHost) {
 		s.must(err)
 		ds(func(ds *appsv1.DaemonSet) { ds.Spec.Template = *template })
 	case 7:
-		s.write(h, objects.ResourceConfigMaps, "c", func(o api.Object) api.Object { o.(*corev1.ConfigMap).Data[name] = value(); return o })
+		s.write(h, objects.ResourceConfigMaps, "c", func(o cache.Object) cache.Object { o.(*corev1.ConfigMap).Data[name] = value(); return o })
 	case 8: // kubectl apply
-		s.write(h, objects.ResourceDaemonSets, "web", func(o api.Object) api.Object { return s.applied(o, name, value()) })
+		s.write(h, objects.ResourceDaemonSets, "web", func(o cache.Object) cache.Object { return s.applied(o, name, value()) })
 	case 9:
 		s.count++
 		path := fmt.Sprintf("/m/edit-%d.yaml", s.count)
@@ -303,7 +303,7 @@ func (s *story) manifest(name, value string) string {
 	return strings.Replace(agenttest.WebOf("busybox:"+value, ""), "image:", fmt.Sprintf("env: [{name: M%s, value: %q}], image:", name, value), 1)
 }
 
-func (s *story) applied(current api.Object, name, value string) api.Object {
+func (s *story) applied(current cache.Object, name, value string) cache.Object {
 	file, err := manifest.Decode("test.yaml", []byte(s.manifest(name, value)))
 	s.must(err)
 	merged, _, err := manifest.Apply(current.(manifest.Object), file.Objects[0])
@@ -423,7 +423,7 @@ func (s *story) judge() {
 		o, _ := s.hosts[0].loop.Store.Get(e.key)
 		object, _, err := objects.Read(o)
 		s.must(err)
-		if now := fieldsOfObject(object.(api.Object))[e.field]; now != e.after && !s.replaced(e) && !s.reported(e) && !s.takenBack(e) {
+		if now := fieldsOfObject(object.(cache.Object))[e.field]; now != e.after && !s.replaced(e) && !s.reported(e) && !s.takenBack(e) {
 			s.fail("%s of %s is lost: %s is %q\n%s", e.author, e.key, e.field, now, strings.Join(s.told, "\n"))
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 )
 
@@ -25,7 +26,7 @@ func TestGenerationIsTheSpecs(t *testing.T) {
 			t.Helper()
 			ds := h.DaemonSet("web").DeepCopy()
 			f(ds)
-			if _, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+			if _, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 				t.Fatal(err)
 			}
 			h.After(time.Minute)
@@ -81,7 +82,7 @@ func TestFilesAreManagers(t *testing.T) {
 		ds := before.DeepCopy()
 		ds.Spec.Template.Spec.Containers[0].Image = "busybox:2"
 		api.Manage(before, ds, "kubectl-set")
-		if _, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+		if _, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 			t.Fatal(err)
 		}
 		if got := ownersOfImage(); !slices.Equal(got, []string{"kubectl-set"}) {

@@ -9,8 +9,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -41,7 +41,7 @@ func TestDeletedNamespaceEndsWithItsPods(t *testing.T) {
 		f.Within(10*time.Second, "it is there", shown(corev1.NamespaceActive))
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "look", Namespace: "lab"}}
 		p.Spec.NodeName, p.Spec.Containers = two.Loop.Node.Name, []corev1.Container{{Name: "look", Image: "busybox:1"}}
-		if _, err := two.Write(api.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
+		if _, err := two.Write(cache.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
 			t.Fatal(err)
 		}
 		f.Within(10*time.Second, "the other host shows its pod", func() bool {
@@ -106,7 +106,7 @@ func TestNamespaceThatIsUsedAgain(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "look", Namespace: "lab"}}
 		p.Spec.NodeName, p.Spec.Containers = two.Loop.Node.Name, []corev1.Container{{Name: "look", Image: "busybox:1"}}
-		if _, err := two.Write(api.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
+		if _, err := two.Write(cache.Write{Resource: pods.Resource, Namespace: "lab", Name: "look", Object: p, Create: true}); err != nil {
 			t.Fatal(err)
 		}
 		isUsed := func() bool {
@@ -147,7 +147,7 @@ func TestDeleteInTheForeground(t *testing.T) {
 		three.Kill()
 		f.Within(time.Minute, "a host is missed", func() bool { return one.NodeReady("host-03") == corev1.ConditionUnknown })
 		two.Fake.SetDeaf("web-0")
-		if _, err := one.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Foreground: true}); err != nil {
+		if _, err := one.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Foreground: true}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(20 * time.Second)
@@ -155,7 +155,7 @@ func TestDeleteInTheForeground(t *testing.T) {
 			t.Errorf("while a pod has yet to end: %+v", ds.ObjectMeta)
 		}
 		again := one.DaemonSet("web").DeepCopy()
-		if _, err := one.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: again}); !apierrors.IsConflict(err) {
+		if _, err := one.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: again}); !apierrors.IsConflict(err) {
 			t.Errorf("a change of what is deleted: %v", err)
 		}
 		f.Within(time.Minute, "it is gone with its pods", func() bool {

@@ -12,8 +12,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/conflicts"
@@ -28,7 +28,7 @@ func (s *story) patchConfig(h *storyHost, author, key, value string) {
 	current, _ := h.loop.Cache.Get(objects.ResourceConfigMaps, "default", "c")
 	c := current.(*corev1.ConfigMap).DeepCopy()
 	c.Data[key] = value
-	_, err := h.loop.RouteWrite(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "c", Object: c, Author: author})
+	_, err := h.loop.RouteWrite(cache.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "c", Object: c, Author: author})
 	s.must(err)
 }
 
@@ -78,7 +78,7 @@ func TestLongPartitions(t *testing.T) {
 				s.patchConfig(one, "ana", "a", fmt.Sprint(n+1))
 			}
 			if p.deletes {
-				_, err := one.loop.RouteWrite(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "c", Author: "ana"})
+				_, err := one.loop.RouteWrite(cache.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "c", Author: "ana"})
 				s.must(err)
 			}
 			for n := range p.bob {

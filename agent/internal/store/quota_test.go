@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/store/quota"
@@ -37,7 +38,7 @@ func TestAFleetAboveTheObjectLimit(t *testing.T) {
 			t.Errorf("cordon: %v", err)
 		}
 		const want = "the limit is 5000: delete objects"
-		create := api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "new", Object: agenttest.ConfigMapOfSize("new", 1), Create: true}
+		create := cache.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: "new", Object: agenttest.ConfigMapOfSize("new", 1), Create: true}
 		for _, create.DryRun = range []bool{true, false} {
 			if _, err := h.Write(create); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), want) {
 				t.Errorf("create, dry run %v: %v", create.DryRun, err)

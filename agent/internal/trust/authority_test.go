@@ -14,8 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -54,8 +54,8 @@ func TestAnAuthorityThatIsGone(t *testing.T) {
 func holds(h *agenttest.FleetHost) string {
 	var text strings.Builder
 	for _, resource := range append(slices.SortedFunc(maps.Values(objects.Resources), func(a, b schema.GroupResource) int { return strings.Compare(a.String(), b.String()) }), objects.ResourceRevisions) {
-		for _, o := range core.ListCached[api.Object](h.Loop.Env, resource) {
-			o := o.DeepCopyObject().(api.Object)
+		for _, o := range core.ListCached[cache.Object](h.Loop.Env, resource) {
+			o := o.DeepCopyObject().(cache.Object)
 			o.SetResourceVersion("")
 			switch o := o.(type) {
 			case *appsv1.DaemonSet:

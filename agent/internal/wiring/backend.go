@@ -18,6 +18,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
@@ -52,7 +53,7 @@ type Backend struct {
 }
 
 // Write passes a write to the loop. If the client disconnects first, the loop may still finish the write, and the result is discarded.
-func (b *Backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
+func (b *Backend) Write(ctx context.Context, w cache.Write) (cache.Object, error) {
 	if inStore := w.Resource != pods.Resource && w.Resource != events.Resource && w.Resource != leases.ResourceLeases; inStore && w.Pod == nil {
 		b.Loop.WaitAfterStart(ctx, cluster.ContentsPresent)
 	}
@@ -75,8 +76,8 @@ func (b *Backend) Write(ctx context.Context, w api.Write) (api.Object, error) {
 }
 
 // writeInLoop executes a write. seen is the object when the write arrived.
-func (b *Backend) writeInLoop(ctx context.Context, w api.Write, seen api.Object, moved registry.MovedTags) (api.Object, error) {
-	var written api.Object
+func (b *Backend) writeInLoop(ctx context.Context, w cache.Write, seen cache.Object, moved registry.MovedTags) (cache.Object, error) {
+	var written cache.Object
 	if err := b.Loop.Do(ctx, func() error {
 		b.Loop.Refresh() // first, so that a version that the client has not seen is a conflict
 		current, _ := b.Loop.Cache.Get(w.Resource, w.Namespace, w.Name)
@@ -269,7 +270,7 @@ func (b *Backend) RunQuery(ctx context.Context, query string, targets []wavechec
 }
 
 // baseline implements api.Options.Baseline.
-func (b *Backend) baseline(object, old api.Object) api.Object {
+func (b *Backend) baseline(object, old cache.Object) cache.Object {
 	return objects.Baseline(b.Loop.Store, object, old)
 }
 

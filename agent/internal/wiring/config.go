@@ -14,6 +14,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/reboot"
 	"github.com/picketd/picket/agent/internal/images/tags"
@@ -358,7 +359,7 @@ func (c Config) hostReport(id *pki.Identity, created time.Time) (nodes.Report, e
 }
 
 // podIssuer returns the issuer of the pods' credentials, or nil if podAPI.address is empty.
-func (c Config) podIssuer(cache *api.Cache) (*podapi.Issuer, error) {
+func (c Config) podIssuer(cache *cache.Cache) (*podapi.Issuer, error) {
 	if c.PodAPI.Address == "" {
 		return nil, nil
 	}

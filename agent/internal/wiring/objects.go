@@ -9,7 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -245,7 +245,7 @@ func (l *Loop) applyWithheld(ref manifest.Ref) {
 }
 
 // RouteWrite executes one write from the API: it checks the preconditions, saves the change, publishes it and returns the object.
-func (l *Loop) RouteWrite(w api.Write) (written api.Object, err error) {
+func (l *Loop) RouteWrite(w cache.Write) (written cache.Object, err error) {
 	err = l.RetryOnConflict(func() error {
 		written, err = l.tryWrite(w)
 		return err
@@ -253,7 +253,7 @@ func (l *Loop) RouteWrite(w api.Write) (written api.Object, err error) {
 	return written, err
 }
 
-func (l *Loop) tryWrite(w api.Write) (api.Object, error) {
+func (l *Loop) tryWrite(w cache.Write) (cache.Object, error) {
 	if w.Resource == leases.ResourceLeases {
 		return l.Leases.WriteLease(w)
 	}

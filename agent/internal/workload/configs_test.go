@@ -13,8 +13,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/manifest"
@@ -81,7 +81,7 @@ func undoWeb(h *agenttest.Host) {
 	template, err := daemonset.Template(history[len(history)-2])
 	if err == nil {
 		ds.Spec.Template = *template
-		_, err = h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds, Undo: true})
+		_, err = h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds, Undo: true})
 	}
 	if err != nil {
 		h.T.Fatal(err)
@@ -351,7 +351,7 @@ func TestAFullQuotaAllowsAnUndo(t *testing.T) {
 		h.StoreUnlimited(66, func(name string) manifest.Object { return agenttest.ConfigMapOfSize(name, size) })
 		write := func(c *corev1.ConfigMap) error {
 			_, exists := h.Loop.Cache.Get(objects.ResourceConfigMaps, "default", c.Name)
-			_, err := h.Write(api.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: c.Name, Object: c, Create: !exists})
+			_, err := h.Write(cache.Write{Resource: objects.ResourceConfigMaps, Namespace: "default", Name: c.Name, Object: c, Create: !exists})
 			return err
 		}
 		if err := write(agenttest.ConfigMapOfSize("ship", size)); err == nil || !strings.Contains(err.Error(), "revisionHistoryLimit of the DaemonSets that use it") {

@@ -16,8 +16,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -124,7 +124,7 @@ func TestAllNewPodsGetZoneAndRegion(t *testing.T) {
 		bare := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "bare", Namespace: "default"}, Spec: corev1.PodSpec{
 			NodeName: "host-01", HostNetwork: true, Containers: []corev1.Container{{Name: "look", Image: "busybox:1"}},
 		}}
-		if _, err := h.Write(api.Write{Resource: pods.Resource, Namespace: "default", Name: "bare", Object: bare, Create: true}); err != nil {
+		if _, err := h.Write(cache.Write{Resource: pods.Resource, Namespace: "default", Name: "bare", Object: bare, Create: true}); err != nil {
 			t.Fatal(err)
 		}
 		h.LabelNode(map[string]string{corev1.LabelTopologyZone: "z2"})
@@ -172,13 +172,13 @@ func TestLabelsAndAnnotationsOnlyChooseAnOverride(t *testing.T) {
 		}
 		ds := h.DaemonSet("web").DeepCopy()
 		ds.Annotations, ds.Status = labels.Merge(ds.Annotations, forged), appsv1.DaemonSetStatus{}
-		if _, err := h.Write(api.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
+		if _, err := h.Write(cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: ds}); err != nil {
 			t.Fatal(err)
 		}
 		for _, key := range []string{daemonset.AnnotationOverride, daemonset.AnnotationCopied, overrides.Annotation} {
 			p := h.OnlyPod().DeepCopy()
 			p.Annotations[key] = forged[key]
-			_, err := h.Write(api.Write{Resource: pods.Resource, Namespace: "default", Name: p.Name, Object: p})
+			_, err := h.Write(cache.Write{Resource: pods.Resource, Namespace: "default", Name: p.Name, Object: p})
 			if apierrors.IsInvalid(err) != (key == daemonset.AnnotationOverride) {
 				t.Errorf("annotating the pod with %s: %v", key, err)
 			}

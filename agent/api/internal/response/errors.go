@@ -47,16 +47,6 @@ func ErrNotAcceptable() error {
 		"only the following media types are accepted: application/json, application/yaml")
 }
 
-// ErrTooOld refuses a watch that has fallen behind the history; clients list again.
-func ErrTooOld(version, floor uint64) error {
-	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d (%d)", version, floor))
-}
-
-// ErrForeignVersion refuses a resourceVersion from another agent, or from before the store was replaced; clients list again.
-func ErrForeignVersion(version uint64) error {
-	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d was not issued by this host", version))
-}
-
 // ErrUnknownEventList refuses a watch of events that does not start at a recorded list; clients list again.
 func ErrUnknownEventList(version uint64) error {
 	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d does not belong to a recent list of events", version))

@@ -18,8 +18,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/prune"
 )
@@ -113,7 +113,7 @@ func (m *modelRun) writeObject(client axisValue, id string, doc agenttest.JSONMa
 
 // patchOf returns a client's strategic merge patch. kubectl apply compares with its annotation, Helm 3 with its last deployed release,
 // and kubectl set and edit with the live object.
-func (m *modelRun) patchOf(client axisValue, id string, live api.Object, doc agenttest.JSONMap) []byte {
+func (m *modelRun) patchOf(client axisValue, id string, live cache.Object, doc agenttest.JSONMap) []byte {
 	original, modified := m.Encode(doc), m.Encode(doc)
 	switch {
 	case client == viaClientSide:
@@ -127,8 +127,8 @@ func (m *modelRun) patchOf(client axisValue, id string, live api.Object, doc age
 }
 
 // withContent returns a copy of an object with the data or the pod of a manifest.
-func (m *modelRun) withContent(live api.Object, doc agenttest.JSONMap) api.Object {
-	edited := live.DeepCopyObject().(api.Object)
+func (m *modelRun) withContent(live cache.Object, doc agenttest.JSONMap) cache.Object {
+	edited := live.DeepCopyObject().(cache.Object)
 	switch o := edited.(type) {
 	case *corev1.ConfigMap:
 		o.Data = nil

@@ -12,8 +12,8 @@ import (
 	kruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/kubectl/pkg/polymorphichelpers"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/plan/daemonset"
@@ -61,7 +61,7 @@ type modelBackend struct {
 	run *modelRun
 }
 
-func (b modelBackend) Write(ctx context.Context, w api.Write) (written api.Object, err error) {
+func (b modelBackend) Write(ctx context.Context, w cache.Write) (written cache.Object, err error) {
 	if b.run.afterSecret = nil; w.Resource != agenttest.ModelResource("Secret/") {
 		return b.Backend.Write(ctx, w)
 	}
@@ -75,7 +75,7 @@ func (b modelBackend) Write(ctx context.Context, w api.Write) (written api.Objec
 }
 
 // checkReported checks that no client reports success unless the wanted version runs.
-func (m *modelRun) checkReported(read api.Object) {
+func (m *modelRun) checkReported(read cache.Object) {
 	ds, _ := read.(*appsv1.DaemonSet)
 	if ds == nil || m.door().End == nil {
 		return

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -36,7 +36,7 @@ type modelRun struct {
 	verdicts modelVerdicts
 	executed axisValues // in this step
 
-	afterSecret api.Object // the DaemonSet at the response to the last write, if that was for a Secret
+	afterSecret cache.Object // the DaemonSet at the response to the last write, if that was for a Secret
 }
 
 // runSequence returns the values that each step has executed.

@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -36,7 +36,7 @@ import (
 // exit or are deleted, and are not replaced. Other hosts cannot derive them from a template, so this host publishes them in its Report.
 
 // WritePod executes a client's write of a pod on this host.
-func (m *Manager) WritePod(w api.Write, current api.Object) (api.Object, error) {
+func (m *Manager) WritePod(w cache.Write, current cache.Object) (cache.Object, error) {
 	var err error
 	switch {
 	case w.Object == nil:
@@ -57,7 +57,7 @@ func (m *Manager) WritePod(w api.Write, current api.Object) (api.Object, error) 
 	return now, nil
 }
 
-func (m *Manager) createBare(w api.Write) error {
+func (m *Manager) createBare(w cache.Write) error {
 	p := w.Object.DeepCopyObject().(*corev1.Pod)
 	if m.RemovedReason != "" || m.hosts.Status.GoingDown {
 		return apierrors.NewServiceUnavailable(m.Node.Name + " does not start pods: it is leaving the fleet or shutting down")

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -27,7 +27,7 @@ import (
 )
 
 // changePod applies what clients may change in an existing pod: its labels, annotations and deadline, and new ephemeral containers.
-func (m *Manager) changePod(w api.Write, current *corev1.Pod) error {
+func (m *Manager) changePod(w cache.Write, current *corev1.Pod) error {
 	h, ok := m.Pods.ByUID[current.UID]
 	if !ok {
 		return apierrors.NewServiceUnavailable(fmt.Sprintf("pod %s is on %s: only that host can change it", w.Name, current.Spec.NodeName))
@@ -129,7 +129,7 @@ func (m *Manager) checkOwnerLabels(p, wanted *corev1.Pod) error {
 }
 
 // deletePod serves `kubectl delete pod`: it stops the pod. A DaemonSet then replaces it.
-func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error) {
+func (m *Manager) deletePod(w cache.Write, current cache.Object) (cache.Object, error) {
 	if on := current.(*corev1.Pod).Spec.NodeName; on != m.Node.Name {
 		return nil, apierrors.NewServiceUnavailable(fmt.Sprintf("pod %s is on %s: only that host can delete it", w.Name, on))
 	}
@@ -150,7 +150,7 @@ func (m *Manager) deletePod(w api.Write, current api.Object) (api.Object, error)
 }
 
 // isDrain reports whether the deletion of a pod may be a part of a drain, which cordons the host first. --now and --force do not wait.
-func (m *Manager) isDrain(w api.Write) bool {
+func (m *Manager) isDrain(w cache.Write) bool {
 	isImmediate := w.GracePeriodSeconds != nil && *w.GracePeriodSeconds <= 1
 	return m.Node.Current.Spec.Unschedulable && !isImmediate
 }

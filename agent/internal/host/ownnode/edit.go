@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
@@ -25,7 +25,7 @@ const maxDaemonBytes, maxHostBytes = 16 << 10, 32 << 10
 
 // edit is a NodeChange with the facts that its result depends on.
 type edit struct {
-	*api.NodeChange
+	*cache.NodeChange
 	node    string
 	writer  nodes.Owner
 	present map[nodes.Owner]bool

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/events"
@@ -52,7 +52,7 @@ func New(env *core.Env, hosts *hosts.Manager) *Manager {
 }
 
 // Write executes a write that has a NodeChange, and returns the Node.
-func (m *Manager) Write(w api.Write) (api.Object, error) {
+func (m *Manager) Write(w cache.Write) (cache.Object, error) {
 	writer := nodes.Owner{Daemon: events.DaemonOf(w.Pod), Pod: w.Pod.UID}
 	before := m.Node.Report.Daemons
 	after, err := edit{NodeChange: w.NodeChange, node: w.Name, writer: writer, present: m.presentOwners(), now: m.Now()}.applyTo(before)

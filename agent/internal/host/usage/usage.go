@@ -12,6 +12,7 @@ import (
 	metricsv1beta1 "k8s.io/metrics/pkg/apis/metrics/v1beta1"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
@@ -45,7 +46,7 @@ func (u *Meter) HostUsage() (hostinfo.Used, error) {
 }
 
 // Usage returns the resource usage of the host, or of each of its pods.
-func (u *Meter) Usage(ctx context.Context, kind string) ([]api.Object, error) {
+func (u *Meter) Usage(ctx context.Context, kind string) ([]cache.Object, error) {
 	meter, objects := u.pods, u.podMetrics
 	if kind == "NodeMetrics" {
 		meter, objects = u.host, u.nodeMetrics
@@ -61,16 +62,16 @@ func (u *Meter) Usage(ctx context.Context, kind string) ([]api.Object, error) {
 	return objects(rates, metav1.NewTime(now), metav1.Duration{Duration: window}), nil
 }
 
-func (u *Meter) nodeMetrics(rates map[string]corev1.ResourceList, at metav1.Time, window metav1.Duration) []api.Object {
+func (u *Meter) nodeMetrics(rates map[string]corev1.ResourceList, at metav1.Time, window metav1.Duration) []cache.Object {
 	m := &metricsv1beta1.NodeMetrics{Timestamp: at, Window: window, Usage: rates[""]}
 	m.Name = u.env.Node.Name
 	if node, ok := u.env.Cache.Get(nodes.Resource, "", u.env.Node.Name); ok {
 		m.Labels = node.GetLabels()
 	}
-	return []api.Object{m}
+	return []cache.Object{m}
 }
 
-func (u *Meter) podMetrics(rates map[string]corev1.ResourceList, at metav1.Time, window metav1.Duration) (all []api.Object) {
+func (u *Meter) podMetrics(rates map[string]corev1.ResourceList, at metav1.Time, window metav1.Duration) (all []cache.Object) {
 	for _, p := range core.OwnPods(u.env) {
 		m := &metricsv1beta1.PodMetrics{Timestamp: at, Window: window}
 		m.Namespace, m.Name, m.Labels = p.Namespace, p.Name, p.Labels

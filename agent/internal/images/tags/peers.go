@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/images/imageshare"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -74,7 +74,7 @@ func (m *Manager) addHolders(holders, candidates []string, d *specs.Entry, repos
 
 // OnlyFromRegistry reports whether an annotation of the pod or its owner forbids images from other hosts. It is safe for concurrent
 // use.
-func OnlyFromRegistry(cache *api.Cache, p *corev1.Pod) bool {
+func OnlyFromRegistry(cache *cache.Cache, p *corev1.Pod) bool {
 	if manifest.OnlyFromRegistry(p.Annotations) {
 		return true
 	}

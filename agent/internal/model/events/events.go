@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/text/oneline"
 )
 
@@ -34,7 +34,7 @@ var Resource = schema.GroupResource{Resource: "events"}
 
 // Recorder keeps the agent's and clients' core/v1 Events in the API's cache until they expire. It is safe for concurrent use.
 type Recorder struct {
-	cache *api.Cache
+	cache *cache.Cache
 	node  string
 	Now   func() time.Time
 
@@ -56,7 +56,7 @@ type storedEvent struct {
 }
 
 // NewRecorder returns a recorder for a host. now is the clock.
-func NewRecorder(cache *api.Cache, node string, now func() time.Time) *Recorder {
+func NewRecorder(cache *cache.Cache, node string, now func() time.Time) *Recorder {
 	return &Recorder{cache: cache, node: node, Now: now, own: eventSet{}, fromClients: eventSet{}, total: map[string]uint64{}}
 }
 
@@ -96,14 +96,14 @@ func (r *Recorder) Record(about corev1.ObjectReference, eventType, reason, messa
 }
 
 // RecordFromClient stores an event that a client has written, and returns it as cached. Clients do not change the agent's own events.
-func (r *Recorder) RecordFromClient(event *corev1.Event) (api.Object, error) {
+func (r *Recorder) RecordFromClient(event *corev1.Event) (cache.Object, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.storeLocked(event, "")
 }
 
 // storeLocked stores the event of a client. The caller holds r.mu.
-func (r *Recorder) storeLocked(event *corev1.Event, daemon string) (api.Object, error) {
+func (r *Recorder) storeLocked(event *corev1.Event, daemon string) (cache.Object, error) {
 	now, key := r.Now(), event.Namespace+"/"+event.Name
 	if _, known := r.fromClients[key]; !known {
 		if _, own := r.cache.Get(Resource, event.Namespace, event.Name); own {

@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
@@ -30,7 +30,7 @@ func DaemonOf(pod *corev1.Pod) string {
 }
 
 // RecordFromPod is RecordFromClient for a pod of this host. The event must be about that pod or this host's Node.
-func (r *Recorder) RecordFromPod(event *corev1.Event, pod *corev1.Pod, dryRun bool) (api.Object, error) {
+func (r *Recorder) RecordFromPod(event *corev1.Event, pod *corev1.Pod, dryRun bool) (cache.Object, error) {
 	switch about := &event.InvolvedObject; { // kubectl describe selects events by the UID, which some daemons omit
 	case about.Kind == "Node" && about.Name == r.node:
 		about.UID = cmp.Or(about.UID, types.UID(r.node))

@@ -26,7 +26,7 @@ func (f DaemonFields) IsZero() bool { return len(f.Conditions) == 0 && len(f.Ann
 type DaemonField[T any] struct {
 	Value T `json:"value"`
 	Owner
-	// Applier is api.NodeChange.Applier.
+	// Applier is cache.NodeChange.Applier.
 	Applier string `json:"applier,omitempty"`
 }
 

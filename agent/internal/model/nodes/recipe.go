@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
@@ -48,20 +48,20 @@ func (r *Recipe) Node() *Node {
 	return n
 }
 
-// GetNamespace implements api.Recipe.
+// GetNamespace implements cache.Recipe.
 func (r *Recipe) GetNamespace() string { return "" }
 
-// GetName implements api.Recipe.
+// GetName implements cache.Recipe.
 func (r *Recipe) GetName() string { return r.name }
 
-// Size implements api.Recipe.
+// Size implements cache.Recipe.
 func (r *Recipe) Size() int { return len(r.report) }
 
-// Make implements api.Recipe.
-func (r *Recipe) Make() api.Object { return r.Node().Compose() }
+// Make implements cache.Recipe.
+func (r *Recipe) Make() cache.Object { return r.Node().Compose() }
 
-// Same implements api.Recipe. A Report has fields that its Node does not show, so different Reports may give the same Node.
-func (r *Recipe) Same(other api.Recipe) bool {
+// Same implements cache.Recipe. A Report has fields that its Node does not show, so different Reports may give the same Node.
+func (r *Recipe) Same(other cache.Recipe) bool {
 	o, ok := other.(*Recipe)
 	if !ok || r.guarded != o.guarded || r.door != o.door || r.ephemeral != o.ephemeral || r.health != o.health || r.rebooting != o.rebooting ||
 		!slices.Equal(r.podRange.Prefixes(), o.podRange.Prefixes()) ||
@@ -74,5 +74,5 @@ func (r *Recipe) Same(other api.Recipe) bool {
 	return bytes.Equal(r.report, o.report) || equality.Semantic.DeepEqual(r.Make(), o.Make())
 }
 
-// Excluded implements api.Recipe: only the whole Node has its labels.
+// Excluded implements cache.Recipe: only the whole Node has its labels.
 func (r *Recipe) Excluded(labels.Selector, fields.Selector) bool { return false }

@@ -6,14 +6,14 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // Accounts reads the ServiceAccounts in a cache.
-type Accounts struct{ Cache *api.Cache }
+type Accounts struct{ Cache *cache.Cache }
 
 // AccountPullSecrets implements podspec.Accounts.
 func (a Accounts) AccountPullSecrets(namespace, name string) []corev1.LocalObjectReference {

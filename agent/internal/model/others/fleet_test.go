@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
@@ -41,7 +41,7 @@ func (f *fleet) Get(node, unit string) (cluster.Status, bool) {
 	return st, ok
 }
 
-func newFleet(t testing.TB, cache *api.Cache, hosts, daemonSets int) *fleet {
+func newFleet(t testing.TB, cache *cache.Cache, hosts, daemonSets int) *fleet {
 	t.Helper()
 	f := &fleet{reported: map[string]cluster.Status{}, revisions: map[string]string{}}
 	f.Pods = New(cache, f, slog.New(slog.DiscardHandler))

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/kubectl/pkg/util/qos"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
@@ -30,7 +30,7 @@ type Pods struct {
 	// Tags has the digests of the pods' images. Set it before the first use.
 	Tags pod.Tags
 
-	cache    *api.Cache
+	cache    *cache.Cache
 	statuses Statuses
 	log      *slog.Logger
 
@@ -89,7 +89,7 @@ type variant struct {
 }
 
 // New returns the Supply of pods for a cache.
-func New(cache *api.Cache, statuses Statuses, log *slog.Logger) *Pods {
+func New(cache *cache.Cache, statuses Statuses, log *slog.Logger) *Pods {
 	p := &Pods{cache: cache, statuses: statuses, log: log, daemonSets: map[types.NamespacedName]*daemonSet{}, hosts: map[string]*host{}}
 	p.observer = noObserver{}
 	cache.Supply(pods.Resource, p)
@@ -257,7 +257,7 @@ func (p *Pods) blueprintFor(d *daemonSet, v variant) *blueprint {
 	return b
 }
 
-// Fill implements api.Supply. It releases the lock after each host, so that it does not block the loop for long.
+// Fill implements cache.Supply. It releases the lock after each host, so that it does not block the loop for long.
 func (p *Pods) Fill() {
 	p.mu.Lock()
 	p.allCached = true
@@ -273,7 +273,7 @@ func (p *Pods) Fill() {
 	}
 }
 
-// Find implements api.Supply. It caches all pods of the host that runs the named pod.
+// Find implements cache.Supply. It caches all pods of the host that runs the named pod.
 func (p *Pods) Find(namespace, name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -297,7 +297,7 @@ func (p *Pods) cacheHost(h *host) {
 	}
 	h.cached = true
 	h.pods = make([]*recipe, 0, len(p.daemonSets))
-	recipes := make([]api.Recipe, 0, len(p.daemonSets))
+	recipes := make([]cache.Recipe, 0, len(p.daemonSets))
 	for _, d := range p.daemonSets {
 		if r := p.recipeFor(h.Host, d); r != nil {
 			recipes, h.pods = append(recipes, r), append(h.pods, r)

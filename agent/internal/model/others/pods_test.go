@@ -12,13 +12,14 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // shown returns the pods that a list shows, by host and DaemonSet.
-func shown(cache *api.Cache, label, field string) map[string]*corev1.Pod {
+func shown(cache *cache.Cache, label, field string) map[string]*corev1.Pod {
 	all := map[string]*corev1.Pod{}
 	selector, _ := labels.Parse(label)
 	for _, o := range cache.List(pods.Resource, "", selector, fields.ParseSelectorOrDie(field)) {

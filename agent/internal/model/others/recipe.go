@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/pod"
@@ -28,11 +28,11 @@ type recipe struct {
 func (r *recipe) GetNamespace() string { return r.daemonSet.Namespace }
 func (r *recipe) GetName() string      { return r.name }
 
-// Size implements api.Recipe. The constant is the overhead of a cache entry.
+// Size implements cache.Recipe. The constant is the overhead of a cache entry.
 func (r *recipe) Size() int { return 128 + len(r.name) + len(r.status) }
 
-// Make implements api.Recipe.
-func (r *recipe) Make() api.Object {
+// Make implements cache.Recipe.
+func (r *recipe) Make() cache.Object {
 	status := r.ofPod()
 	status.Silent, status.SilentSince = r.host.Unreachable, r.host.Since
 	p := r.blueprint.Pod(r.host.Name, r.host.Address, status)
@@ -57,8 +57,8 @@ func (r *recipe) metadata() (podLabels, annotations map[string]string) {
 	return r.blueprint.Metadata(nodes.CopiedBy(r.host.Copied, r.daemonSet.unit))
 }
 
-// Same implements api.Recipe.
-func (r *recipe) Same(other api.Recipe) bool {
+// Same implements cache.Recipe.
+func (r *recipe) Same(other cache.Recipe) bool {
 	o, ok := other.(*recipe)
 	return ok && r.blueprint == o.blueprint && r.host.samePod(o.host) && (bytes.Equal(r.status, o.status) || r.ofPod() == o.ofPod()) &&
 		equality.Semantic.DeepEqual(r.reported, o.reported)
@@ -76,7 +76,7 @@ func (h *Host) samePod(o *Host) bool {
 		bytes.Equal(h.Copied, o.Copied))
 }
 
-// Excluded implements api.Recipe.
+// Excluded implements cache.Recipe.
 func (r *recipe) Excluded(label labels.Selector, field fields.Selector) bool {
 	if field != nil {
 		if node, one := field.RequiresExactMatch("spec.nodeName"); one && node != r.host.Name {

@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/containertext"
@@ -33,7 +33,7 @@ var Resource = schema.GroupResource{Resource: "pods"}
 type Set struct {
 	Records RecordStore
 	Config  *pod.Config
-	cache   *api.Cache
+	cache   *cache.Cache
 	log     *slog.Logger
 	ByUID   Index
 	ByOwner OwnerIndex
@@ -48,7 +48,7 @@ type Set struct {
 }
 
 // New returns an empty set; Load reads the existing records. config is for the pods' workers, and New sets its callbacks.
-func New(config *pod.Config, cache *api.Cache) *Set {
+func New(config *pod.Config, cache *cache.Cache) *Set {
 	s := &Set{
 		Records: RecordStore{config.Dir}, Config: config, cache: cache, log: config.Log, ByUID: Index{}, ByOwner: OwnerIndex{},
 		reports: reports{byUID: map[types.UID]report{}, ready: make(chan struct{}, 1)},

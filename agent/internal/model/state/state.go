@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/prune"
@@ -26,7 +26,7 @@ import (
 type State struct {
 	DB *bbolt.DB
 
-	Versions sequence // resourceVersions; their id (api.CountBits) is this store's
+	Versions sequence // resourceVersions; their id (cache.CountBits) is this store's
 	Pods     sequence // makes pod uids and names unique on this host
 
 	Created time.Time // when this state was created: the Node's creation time
@@ -50,12 +50,12 @@ func Open(db *bbolt.DB, now time.Time) (*State, error) {
 	var id [2]byte
 	_, _ = rand.Read(id[:]) // it never fails
 	// A zero id would make versions look like those of a small Kubernetes cluster.
-	first := uint64(max(binary.BigEndian.Uint16(id[:]), 1)) << api.CountBits
+	first := uint64(max(binary.BigEndian.Uint16(id[:]), 1)) << cache.CountBits
 	if err := s.Versions.open(db, "resourceVersion", first, 1<<14); err != nil {
 		return nil, err
 	}
 	// Earlier releases issued larger versions. A store that has used half of its counter also gets a new id.
-	if counted := s.Versions.next % (1 << api.CountBits); s.Versions.next>>api.CountBits > math.MaxUint16 || counted > 1<<(api.CountBits-1) {
+	if counted := s.Versions.next % (1 << cache.CountBits); s.Versions.next>>cache.CountBits > math.MaxUint16 || counted > 1<<(cache.CountBits-1) {
 		s.Versions.next, s.Versions.limit = first, first
 	}
 	// Pod numbers begin with the seconds since the epoch. So names are not reused after the state file was lost, or after numbers were

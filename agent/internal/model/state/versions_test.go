@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // resourceVersions grow from start to start, whoever gave out the last ones, and are numbers that JavaScript knows exactly.
@@ -17,7 +17,7 @@ func TestVersions(t *testing.T) {
 	for name, saved := range map[string]uint64{
 		"a new store":          0,
 		"of the first release": 54321<<48 + 1<<20,
-		"that has counted far": 7<<api.CountBits + 1<<(api.CountBits-1) + 1,
+		"that has counted far": 7<<cache.CountBits + 1<<(cache.CountBits-1) + 1,
 	} {
 		t.Run(name, func(t *testing.T) {
 			db, err := bbolt.Open(filepath.Join(t.TempDir(), "state.db"), 0o600, nil)
@@ -45,13 +45,13 @@ func TestVersions(t *testing.T) {
 				}
 				for range 3 {
 					v := s.Versions.Next()
-					if v <= last || v >= exact || v>>api.CountBits == 0 || last != 0 && v>>api.CountBits != last>>api.CountBits {
+					if v <= last || v >= exact || v>>cache.CountBits == 0 || last != 0 && v>>cache.CountBits != last>>cache.CountBits {
 						t.Errorf("%d follows %d", v, last)
 					}
 					last = v
 				}
 			}
-			if last>>api.CountBits == saved>>api.CountBits {
+			if last>>cache.CountBits == saved>>cache.CountBits {
 				t.Errorf("%d has the id of %d", last, saved)
 			}
 		})

@@ -22,6 +22,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/others"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -34,7 +35,7 @@ import (
 // testFleet is a fleet as the host "self" sees it. The other hosts are h0, h1 and so on, at 10.1.0.0, 10.1.0.1 and so on.
 type testFleet struct {
 	t        testing.TB
-	cache    *api.Cache
+	cache    *cache.Cache
 	others   *others.Pods
 	statuses sync.Map
 	history  map[string][]*appsv1.ControllerRevision
@@ -48,7 +49,7 @@ func (f *testFleet) Get(node, unit string) (cluster.Status, bool) {
 	return cluster.Status{Body: b}, ok
 }
 
-func newTestFleet(t testing.TB, cache *api.Cache, hosts int) *testFleet {
+func newTestFleet(t testing.TB, cache *cache.Cache, hosts int) *testFleet {
 	f := &testFleet{t: t, cache: cache, hosts: hosts, history: map[string][]*appsv1.ControllerRevision{}, latest: map[string]string{}}
 	f.others = others.New(cache, f, slog.New(slog.DiscardHandler))
 	Supply(Config{Cache: cache, Others: f.others, Node: "self", PodAPI: netip.MustParseAddrPort("10.87.0.1:9749"), AwaitFleet: func() {}})

@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/others"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -37,7 +37,7 @@ var (
 
 // Config has the sources of the endpoints.
 type Config struct {
-	Cache  *api.Cache
+	Cache  *cache.Cache
 	Others *others.Pods
 	// Node is the name of this host.
 	Node string
@@ -73,13 +73,13 @@ func Supply(c Config) {
 }
 
 // AnySelects reports whether a Service selects the pods with these labels.
-func AnySelects(cache *api.Cache, namespace string, podLabels map[string]string) bool {
-	return slices.ContainsFunc(cache.List(resourceServices, namespace, nil, nil), func(o api.Object) bool {
+func AnySelects(cached *cache.Cache, namespace string, podLabels map[string]string) bool {
+	return slices.ContainsFunc(cached.List(resourceServices, namespace, nil, nil), func(o cache.Object) bool {
 		return selects(o.(*corev1.Service), podLabels)
 	})
 }
 
-// supply implements api.Supply for one of the two resources.
+// supply implements cache.Supply for one of the two resources.
 type supply struct {
 	*publisher
 	resource schema.GroupResource
@@ -223,6 +223,6 @@ func isAPIService(svc *corev1.Service) bool {
 		len(svc.Spec.Selector) == 0 && svc.Spec.Type != corev1.ServiceTypeExternalName
 }
 
-func keyOf(o api.Object) types.NamespacedName {
+func keyOf(o cache.Object) types.NamespacedName {
 	return types.NamespacedName{Namespace: o.GetNamespace(), Name: o.GetName()}
 }

@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // changes lists the inputs that have changed since the last update.
@@ -56,15 +56,15 @@ func (q *queue) NamespaceChanged(namespace string) {
 	q.add(func(c *changes) { set(&c.namespaces, namespace, true) })
 }
 
-func (q *queue) serviceChanged(types.NamespacedName, api.Object) {
+func (q *queue) serviceChanged(types.NamespacedName, cache.Object) {
 	q.add(func(c *changes) { c.services = true })
 }
 
-func (q *queue) nodeChanged(key types.NamespacedName, _ api.Object) {
+func (q *queue) nodeChanged(key types.NamespacedName, _ cache.Object) {
 	q.add(func(c *changes) { set(&c.nodes, key.Name, true) })
 }
 
-func (q *queue) podChanged(key types.NamespacedName, current api.Object) {
+func (q *queue) podChanged(key types.NamespacedName, current cache.Object) {
 	pod, _ := current.(*corev1.Pod)
 	q.add(func(c *changes) { set(&c.pods, key, pod) })
 }

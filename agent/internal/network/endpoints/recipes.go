@@ -15,6 +15,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 )
@@ -25,7 +26,7 @@ const maxAddresses = 1000
 // recipeOverhead is the approximate size in bytes of a recipe without its list of targets.
 const recipeOverhead = 256
 
-// recipe is the common part of both kinds of api.Recipe.
+// recipe is the common part of both kinds of cache.Recipe.
 type recipe struct {
 	service *corev1.Service
 	name    string
@@ -64,14 +65,14 @@ type sliceRecipe struct {
 }
 
 // groupIntoSlices returns the slices of a shard, and the number of its omitted targets.
-func groupIntoSlices(svc *corev1.Service, shard int, targets []*target) (recipes []api.Recipe, omitted int) {
+func groupIntoSlices(svc *corev1.Service, shard int, targets []*target) (recipes []cache.Recipe, omitted int) {
 	for _, t := range targets {
 		if t.omitted {
 			omitted++
 			continue
 		}
 		family := manifest.FamilyOf(t.address)
-		i := slices.IndexFunc(recipes, func(r api.Recipe) bool {
+		i := slices.IndexFunc(recipes, func(r cache.Recipe) bool {
 			slice := r.(*sliceRecipe)
 			return slice.family == family && slice.targets[0].ports == t.ports
 		})
@@ -99,7 +100,7 @@ func (r *sliceRecipe) ownLabels() labels.Set {
 
 func (r *sliceRecipe) Size() int { return recipeOverhead + 8*len(r.targets) }
 
-func (r *sliceRecipe) Same(other api.Recipe) bool {
+func (r *sliceRecipe) Same(other cache.Recipe) bool {
 	o := other.(*sliceRecipe)
 	return r.service == o.service && r.omitted == o.omitted && slices.EqualFunc(r.targets, o.targets, sameTarget)
 }
@@ -108,7 +109,7 @@ func (r *sliceRecipe) Excluded(label labels.Selector, _ fields.Selector) bool {
 	return label != nil && !label.Matches(r.labelsWith(r.ownLabels()))
 }
 
-func (r *sliceRecipe) Make() api.Object {
+func (r *sliceRecipe) Make() cache.Object {
 	slice := &discoveryv1.EndpointSlice{
 		TypeMeta:    metav1.TypeMeta{APIVersion: discoveryv1.SchemeGroupVersion.String(), Kind: "EndpointSlice"},
 		ObjectMeta:  r.meta("EndpointSlice", r.omitted, r.ownLabels()),
@@ -167,7 +168,7 @@ func (r *endpointsRecipe) ownLabels() labels.Set {
 // Size counts the headers of the shards' lists, and as much again for the list that a change replaces.
 func (r *endpointsRecipe) Size() int { return recipeOverhead + 2*24*shardCount }
 
-func (r *endpointsRecipe) Same(other api.Recipe) bool {
+func (r *endpointsRecipe) Same(other cache.Recipe) bool {
 	o := other.(*endpointsRecipe)
 	return r.service == o.service && slices.EqualFunc(r.targets[:], o.targets[:], func(a, b []*target) bool { return slices.EqualFunc(a, b, sameTarget) })
 }
@@ -176,7 +177,7 @@ func (r *endpointsRecipe) Excluded(label labels.Selector, _ fields.Selector) boo
 	return label != nil && !label.Matches(r.labelsWith(r.ownLabels()))
 }
 
-func (r *endpointsRecipe) Make() api.Object {
+func (r *endpointsRecipe) Make() cache.Object {
 	targets, omitted := r.listed()
 	object := &corev1.Endpoints{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Endpoints"}, ObjectMeta: r.meta("Endpoints", omitted, r.ownLabels())}
 	if len(targets) > maxAddresses {

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 )
 
 // shardCount is the number of shards into which the hosts are divided. It is fixed, so that an endpoint never moves to another slice when
@@ -28,10 +28,10 @@ type service struct {
 	targets [shardCount][]*target // sorted; recipes share the lists, so they are replaced and never changed
 	changed shardSet              // since the last publication
 
-	slices      [shardCount][]api.Recipe
+	slices      [shardCount][]cache.Recipe
 	omitted     [shardCount]int
-	placeholder []api.Recipe // at most one
-	endpoints   []api.Recipe // at most one
+	placeholder []cache.Recipe // at most one
+	endpoints   []cache.Recipe // at most one
 }
 
 // setTargets replaces the targets on a host.
@@ -52,7 +52,7 @@ func (s *service) setTargets(host string, targets []*target) {
 func sameTarget(a, b *target) bool { return a == b || *a == *b }
 
 // publish updates the changed objects of the resources that clients read.
-func (s *service) publish(cache *api.Cache, active map[schema.GroupResource]bool) {
+func (s *service) publish(cache *cache.Cache, active map[schema.GroupResource]bool) {
 	if s.changed == 0 {
 		return
 	}
@@ -67,32 +67,32 @@ func (s *service) publish(cache *api.Cache, active map[schema.GroupResource]bool
 
 // publishSlices updates the slices of the changed shards. A slice without endpoints exists if there is no other slice, as in Kubernetes,
 // and if addresses are omitted.
-func (s *service) publishSlices(cache *api.Cache) {
+func (s *service) publishSlices(cached *cache.Cache) {
 	count, omitted := 0, 0
 	for shard := range shardCount {
 		if s.changed&(1<<shard) != 0 {
-			var recipes []api.Recipe
+			var recipes []cache.Recipe
 			recipes, s.omitted[shard] = groupIntoSlices(s.object, shard, s.targets[shard])
-			s.slices[shard] = replace(cache, ResourceSlices, s.slices[shard], recipes...)
+			s.slices[shard] = replace(cached, ResourceSlices, s.slices[shard], recipes...)
 		}
 		count, omitted = count+len(s.slices[shard]), omitted+s.omitted[shard]
 	}
-	var placeholder []api.Recipe
+	var placeholder []cache.Recipe
 	if count == 0 || omitted > 0 {
 		placeholder = append(placeholder, newPlaceholder(s.object, omitted))
 	}
-	s.placeholder = replace(cache, ResourceSlices, s.placeholder, placeholder...)
+	s.placeholder = replace(cached, ResourceSlices, s.placeholder, placeholder...)
 }
 
 // withdraw deletes all objects of the Service.
-func (s *service) withdraw(cache *api.Cache) {
+func (s *service) withdraw(cache *cache.Cache) {
 	replace(cache, Resource, s.endpoints)
 	replace(cache, ResourceSlices, append(slices.Concat(s.slices[:]...), s.placeholder...))
 }
 
 // replace replaces cached recipes, and returns the new ones as they are cached. It deletes last, so that a watcher does not miss an
 // endpoint that moves to another slice.
-func replace(cache *api.Cache, resource schema.GroupResource, before []api.Recipe, now ...api.Recipe) []api.Recipe {
+func replace(cache *cache.Cache, resource schema.GroupResource, before []cache.Recipe, now ...cache.Recipe) []cache.Recipe {
 	for i, r := range now {
 		now[i] = cache.SetRecipe(resource, r)
 	}

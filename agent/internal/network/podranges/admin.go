@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
@@ -50,7 +50,7 @@ func checkUnreserved(h *hosts.Manager, path *field.Path, block netip.Prefix) *fi
 
 // NodeWrites returns the writes for the change of spec.podCIDR or spec.podCIDRs in a client's write of a Node; none if there is no change.
 // The API lets only admins make such a change.
-func NodeWrites(h *hosts.Manager, w api.Write, spec corev1.NodeSpec) ([]cluster.Write, error) {
+func NodeWrites(h *hosts.Manager, w cache.Write, spec corev1.NodeSpec) ([]cluster.Write, error) {
 	n := h.NodeEntry(w.Name)
 	texts, path := requested(spec, n.Range.Strings())
 	if slices.Equal(texts, n.Range.Strings()) {

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -31,7 +31,7 @@ var (
 )
 
 // AdmitOne checks an object that is about to be stored against the fleet's other objects. For a Service it returns a copy with addresses.
-func (m *Manager) AdmitOne(obj api.Object) (api.Object, error) {
+func (m *Manager) AdmitOne(obj cache.Object) (cache.Object, error) {
 	list, err := m.admit([]manifest.Object{obj})
 	if err != nil {
 		return nil, err

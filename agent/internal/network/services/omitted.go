@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
@@ -61,7 +61,7 @@ func (m *Manager) servicesWithPodsOutside(ranges []netip.Prefix) (names []string
 			return served && !slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(address) })
 		}
 		selector := labels.SelectorFromValidatedSet(s.Spec.Selector)
-		if slices.ContainsFunc(own, func(o api.Object) bool {
+		if slices.ContainsFunc(own, func(o cache.Object) bool {
 			p := o.(*corev1.Pod)
 			return p.Namespace == s.Namespace && !p.Spec.HostNetwork && !pods.IsFinished(p) && selector.Matches(labels.Set(p.Labels)) &&
 				slices.ContainsFunc(p.Status.PodIPs, isOutside)

@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/internal/protocol/instant"
@@ -109,7 +109,7 @@ func (m *Manager) ElectKeeper() {
 }
 
 // WriteLease executes a write of a Lease. The API sends such writes only to the keeper, after Access.Confirm.
-func (m *Manager) WriteLease(w api.Write) (api.Object, error) {
+func (m *Manager) WriteLease(w cache.Write) (cache.Object, error) {
 	m.BeginRound()
 	confirmedAt, _ := m.Access.quorum.last()
 	if host, _ := m.Keeper.Host(); host != m.Node.Name || time.Since(confirmedAt) >= DetectionSkew {

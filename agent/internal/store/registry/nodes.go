@@ -7,7 +7,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/network/podranges"
@@ -17,7 +17,7 @@ import (
 )
 
 // WriteNode executes a client's write of a Node. The Node's host may be down: it applies the change when it returns.
-func (m *Manager) WriteNode(w api.Write) error {
+func (m *Manager) WriteNode(w cache.Write) error {
 	if w.Object == nil {
 		return m.deleteNode(w)
 	}
@@ -61,7 +61,7 @@ func (m *Manager) PreviewNode(written *corev1.Node) (*corev1.Node, error) {
 }
 
 // deleteNode deletes another host from the fleet, even if it is down or has left. It also deletes what users have set on its Node.
-func (m *Manager) deleteNode(w api.Write) error {
+func (m *Manager) deleteNode(w cache.Write) error {
 	if w.Name == m.Node.Name {
 		return apierrors.NewForbidden(nodes.Resource, w.Name, fmt.Errorf("a host cannot delete itself: run the command on another door, or run picket "+
 			"leave on %s", w.Name))
@@ -87,7 +87,7 @@ func (m *Manager) deleteNode(w api.Write) error {
 
 // clearNode deletes a stored Node. For an ephemeral host it stores an empty Node instead, because a tombstone is never forgotten.
 // Either takes effect on a full disk too.
-func (m *Manager) clearNode(key string, w api.Write) error {
+func (m *Manager) clearNode(key string, w cache.Write) error {
 	if !m.Fleet.Roster.IsEphemeral(w.Name) {
 		return m.Commit([]cluster.Write{{Key: key, Deleted: true, Author: w.Author}})
 	}

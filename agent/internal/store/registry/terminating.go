@@ -7,7 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/manifest"
@@ -30,7 +30,7 @@ func (m *Manager) PublishTerminating(ref manifest.Ref) {
 	if shown.GetDeletionTimestamp() != nil {
 		return
 	}
-	object, now := shown.DeepCopyObject().(api.Object), metav1.NewTime(m.Now())
+	object, now := shown.DeepCopyObject().(cache.Object), metav1.NewTime(m.Now())
 	object.SetDeletionTimestamp(&now)
 	if ns, ok := object.(*corev1.Namespace); ok {
 		ns.Status.Phase = corev1.NamespaceTerminating

@@ -15,7 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/api"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/network/podranges"
@@ -25,7 +25,7 @@ import (
 )
 
 // WriteEvent executes a client's write of an event, which is not replicated.
-func (m *Manager) WriteEvent(w api.Write) (api.Object, error) {
+func (m *Manager) WriteEvent(w cache.Write) (cache.Object, error) {
 	event, ok := w.Object.(*corev1.Event)
 	switch {
 	case !ok:
@@ -39,7 +39,7 @@ func (m *Manager) WriteEvent(w api.Write) (api.Object, error) {
 }
 
 // WriteObject executes a client's write of a stored object.
-func (m *Manager) WriteObject(w api.Write) error {
+func (m *Manager) WriteObject(w cache.Write) error {
 	object, ok := w.Object.(manifest.Object)
 	if !ok || objects.Resources[object.GetObjectKind().GroupVersionKind().Kind] != w.Resource {
 		return apierrors.NewMethodNotSupported(w.Resource, "write")
@@ -72,7 +72,7 @@ func (m *Manager) WriteObject(w api.Write) error {
 }
 
 // DeleteObject writes tombstones: for the object, and for a namespace also for everything in it.
-func (m *Manager) DeleteObject(w api.Write, current api.Object) error {
+func (m *Manager) DeleteObject(w cache.Write, current cache.Object) error {
 	kind := current.GetObjectKind().GroupVersionKind().Kind
 	if _, kept := objects.Resources[kind]; !kept {
 		return apierrors.NewMethodNotSupported(w.Resource, "delete")

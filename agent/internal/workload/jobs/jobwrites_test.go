@@ -9,8 +9,8 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/wiring"
@@ -39,7 +39,7 @@ func cachedOnce(h *agenttest.Host) *batchv1.Job {
 func labelOnce(h *agenttest.Host, value int) error {
 	j := cachedOnce(h).DeepCopy()
 	j.Labels["version"] = fmt.Sprint(value)
-	_, err := h.Write(api.Write{Resource: objects.ResourceJobs, Namespace: "default", Name: "once", Object: j})
+	_, err := h.Write(cache.Write{Resource: objects.ResourceJobs, Namespace: "default", Name: "once", Object: j})
 	return err
 }
 

@@ -10,8 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/fleetinfo"
@@ -250,7 +250,7 @@ func TestRebootKeepsTheDaemonsOfATaintedHost(t *testing.T) {
 	taint := func(door *agenttest.FleetHost, name string) {
 		node := door.Loop.NodeObject(name).DeepCopy()
 		node.Spec.Taints = []corev1.Taint{{Key: "full", Effect: corev1.TaintEffectNoSchedule}}
-		_, err := door.Write(api.Write{Resource: nodes.Resource, Name: name, Object: node})
+		_, err := door.Write(cache.Write{Resource: nodes.Resource, Name: name, Object: node})
 		agenttest.MustSucceed(door.T, err)
 		door.After(time.Second)
 	}

@@ -18,8 +18,8 @@ import (
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -43,7 +43,7 @@ func startDoor(t *testing.T, applied string) *apitest.Host {
 		}
 		door.Cache.Set(apitest.Nodes, node)
 	}
-	door.Backend.OnWrite = func(w api.Write) error {
+	door.Backend.OnWrite = func(w cache.Write) error {
 		if !w.DryRun {
 			t.Errorf("a plan has changed %s", w.Name)
 		}
