@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/internal/cache"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // Backend executes writes and gives access to containers. Errors that the client should see are of type apierrors.StatusError.
@@ -26,7 +26,7 @@ type Backend interface {
 	// Dial connects to a TCP port of a pod, from within the pod's network.
 	Dial(ctx context.Context, pod *corev1.Pod, port uint16) (net.Conn, error)
 	// Why returns the progress of a DaemonSet's rollout and what each host waits for, or NotFound.
-	Why(ctx context.Context, daemonSet types.NamespacedName) (*daemonset.Why, error)
+	Why(ctx context.Context, daemonSet types.NamespacedName) (*whyinfo.Why, error)
 	// Usage measures this host. Depending on kind, it returns one NodeMetrics or a PodMetrics for each running pod. The caller owns the
 	// objects. It returns ErrNotMeasured until the first measurement is complete.
 	Usage(ctx context.Context, kind string) ([]cache.Object, error)

@@ -24,8 +24,8 @@ import (
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/pki"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // The hosts of the tests' fleet: two doors and a plain host.
@@ -144,8 +144,8 @@ func TestEventsOfTheFleet(t *testing.T) {
 func TestEventsInALargeFleet(t *testing.T) {
 	f := startFleet(t)
 	h := f.Host("host-01")
-	h.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-		return &daemonset.Why{Hosts: []daemonset.WhyHost{
+	h.Backend.OnWhy = func(types.NamespacedName) (*whyinfo.Why, error) {
+		return &whyinfo.Why{Hosts: []whyinfo.Host{
 			{Host: "host-03", Placed: true, State: reasons.NotReady}, {Host: "other-7", Placed: true, State: reasons.Available},
 		}}, nil
 	}

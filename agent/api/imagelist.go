@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // maxAtRiskQueries bounds the hosts queried for images at risk, because users may poll the fleet's status every few seconds.
@@ -30,7 +31,7 @@ func (s *Server) listImages(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	defer release()
-	var images []daemonset.FleetImage
+	var images []whyinfo.FleetImage
 	switch {
 	case c.URL.Path == route.ImagesReady:
 		images, err = s.images.fetchReadyImages(c, s.node, false)
@@ -45,7 +46,7 @@ func (s *Server) listImages(w http.ResponseWriter, c *call) error {
 	return err
 }
 
-func (f *fleetImages) listAllImages(w http.ResponseWriter, c *call) ([]daemonset.FleetImage, error) {
+func (f *fleetImages) listAllImages(w http.ResponseWriter, c *call) ([]whyinfo.FleetImage, error) {
 	images, err := f.local.Images(c.Context())
 	if err != nil {
 		return nil, err
@@ -64,8 +65,8 @@ func (f *fleetImages) listAllImages(w http.ResponseWriter, c *call) ([]daemonset
 }
 
 // listImagesAtRisk reports an image only if other hosts that need it have confirmed that they do not have it.
-func (f *fleetImages) listImagesAtRisk(c *call) ([]daemonset.FleetImage, error) {
-	none := []daemonset.FleetImage{}
+func (f *fleetImages) listImagesAtRisk(c *call) ([]whyinfo.FleetImage, error) {
+	none := []whyinfo.FleetImage{}
 	if !f.isDoor() { // only doors may query other hosts
 		return none, nil
 	}
@@ -75,7 +76,7 @@ func (f *fleetImages) listImagesAtRisk(c *call) ([]daemonset.FleetImage, error) 
 	}
 	var hosts []string
 	most := maxAtRiskQueries / max(len(images), 1)
-	images = slices.DeleteFunc(images, func(i daemonset.FleetImage) bool {
+	images = slices.DeleteFunc(images, func(i whyinfo.FleetImage) bool {
 		needing := f.sampleHostsNeeding(i, most)
 		hosts = append(hosts, needing...)
 		return len(needing) == 0
@@ -85,11 +86,11 @@ func (f *fleetImages) listImagesAtRisk(c *call) ([]daemonset.FleetImage, error) 
 	if len(failed) > 0 {
 		return none, nil
 	}
-	return slices.DeleteFunc(daemonset.AddPrepared(images, ready), func(i daemonset.FleetImage) bool { return i.Registry == "" || len(i.Prepared) > 0 }), nil
+	return slices.DeleteFunc(daemonset.AddPrepared(images, ready), func(i whyinfo.FleetImage) bool { return i.Registry == "" || len(i.Prepared) > 0 }), nil
 }
 
 // sampleHostsNeeding returns random hosts that should run an image but do not. Unreachable hosts are excluded by their taint.
-func (f *fleetImages) sampleHostsNeeding(image daemonset.FleetImage, most int) (hosts []string) {
+func (f *fleetImages) sampleHostsNeeding(image whyinfo.FleetImage, most int) (hosts []string) {
 	nodes := f.cache.List(corev1.Resource("nodes"), "", nil, nil)
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	for _, name := range image.DaemonSets {
@@ -109,7 +110,7 @@ func (f *fleetImages) sampleHostsNeeding(image daemonset.FleetImage, most int) (
 }
 
 // collectReadyImages queries hosts for the images that they have and no container uses.
-func (f *fleetImages) collectReadyImages(c *call, hosts []string) (ready []daemonset.FleetImage, failed []failedHost) {
+func (f *fleetImages) collectReadyImages(c *call, hosts []string) (ready []whyinfo.FleetImage, failed []failedHost) {
 	ctx, cancel := context.WithTimeout(c.Context(), usageTimeout)
 	defer cancel()
 	asking := *c
@@ -136,7 +137,7 @@ func (f *fleetImages) collectReadyImages(c *call, hosts []string) (ready []daemo
 
 // fetchReadyImages queries one host. With the query parameter "received", the result also has entries with download statistics, which do
 // not count as prepared images.
-func (f *fleetImages) fetchReadyImages(c *call, host string, once bool) (list []daemonset.FleetImage, err error) {
+func (f *fleetImages) fetchReadyImages(c *call, host string, once bool) (list []whyinfo.FleetImage, err error) {
 	query := url.Values{}
 	if c.URL.Query().Has("received") {
 		query.Set("received", "true")
@@ -150,7 +151,7 @@ func (f *fleetImages) fetchReadyImages(c *call, host string, once bool) (list []
 	}
 	ready, err := f.local.ImagesReady(c.Context())
 	for digest, name := range ready {
-		list = append(list, daemonset.FleetImage{Reference: name, Digest: digest, DaemonSets: []string{}, Prepared: []string{host}})
+		list = append(list, whyinfo.FleetImage{Reference: name, Digest: digest, DaemonSets: []string{}, Prepared: []string{host}})
 	}
 	if len(query) > 0 {
 		list = append(list, f.local.ImagesReceived()...)

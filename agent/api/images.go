@@ -19,21 +19,21 @@ import (
 
 	"github.com/picketd/picket/agent/api/internal/response"
 	"github.com/picketd/picket/agent/api/internal/stream"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // Images gives access to the images of this host and to the known state of images on other hosts.
 type Images interface {
 	// Images returns the images that the fleet's DaemonSets need, with the hosts that run them.
-	Images(ctx context.Context) ([]daemonset.FleetImage, error)
+	Images(ctx context.Context) ([]whyinfo.FleetImage, error)
 	// ImagesReady returns the names, by digest, of the images on this host that no container uses.
 	ImagesReady(ctx context.Context) (map[string]string, error)
 	// ImagesReceived returns how much of each image this host downloaded from which kind of source.
-	ImagesReceived() []daemonset.FleetImage
+	ImagesReceived() []whyinfo.FleetImage
 	// ImagesAtRisk returns the images that several hosts should run, only one host runs, and no registry currently serves.
-	ImagesAtRisk(ctx context.Context) ([]daemonset.FleetImage, error)
+	ImagesAtRisk(ctx context.Context) ([]whyinfo.FleetImage, error)
 	// ImportImages imports an archive on this host. size is its length in bytes, or 0 if unknown. It returns a message for each imported
 	// image, even on error.
 	ImportImages(ctx context.Context, archive io.Reader, size int64, author string) ([]string, error)

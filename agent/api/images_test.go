@@ -15,7 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // Selected hosts pull the same image, each once, and a line tells how it went on each. A host that is not heard has an error.
@@ -83,7 +83,7 @@ func TestListImages(t *testing.T) {
 		h.Cache.Set(apitest.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"zone": zone}}})
 	}
 	c := newClient(t, h, "root", apitest.Admins)
-	list := func(query string) (images []daemonset.FleetImage, warning string) {
+	list := func(query string) (images []whyinfo.FleetImage, warning string) {
 		t.Helper()
 		a := c.do("GET", "/picket.io/v1/images"+query, "", "")
 		if err := json.Unmarshal([]byte(a.body), &images); err != nil {

@@ -7,8 +7,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/response"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
@@ -20,7 +20,7 @@ func (s *Server) serveWaveCheck(w http.ResponseWriter, c *call) error {
 	}
 	why, err := s.backend.Why(c.Context(), c.workloadName())
 	if apierrors.IsNotFound(err) {
-		why = &daemonset.Why{}
+		why = &whyinfo.Why{}
 	} else if err != nil {
 		return err
 	}

@@ -11,21 +11,21 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 const pathWhy = "/apis/picket.io/v1/namespaces/default/daemonsets/web/why"
 
 // whyOfWeb knows the DaemonSet web alone.
-func whyOfWeb(name types.NamespacedName) (*daemonset.Why, error) {
+func whyOfWeb(name types.NamespacedName) (*whyinfo.Why, error) {
 	if name.String() != "default/web" {
 		return nil, apierrors.NewNotFound(apitest.DaemonSets, name.Name)
 	}
-	return &daemonset.Why{
+	return &whyinfo.Why{
 		ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name},
-		Rollout:    daemonset.WhyRollout{State: reasons.Complete, Message: "complete"},
-		Hosts:      []daemonset.WhyHost{{Host: "host-01", Placed: true, State: reasons.Available, Current: true}},
+		Rollout:    whyinfo.Rollout{State: reasons.Complete, Message: "complete"},
+		Hosts:      []whyinfo.Host{{Host: "host-01", Placed: true, State: reasons.Available, Current: true}},
 	}, nil
 }
 
@@ -34,7 +34,7 @@ func TestWhy(t *testing.T) {
 	h.Backend.OnWhy = whyOfWeb
 	viewer := newClient(t, h, "victor", apitest.Viewers)
 	a := viewer.do("GET", pathWhy, "", "")
-	var why daemonset.Why
+	var why whyinfo.Why
 	if err := json.Unmarshal([]byte(a.body), &why); err != nil || a.code != http.StatusOK {
 		t.Fatalf("%d %v\n%s", a.code, err, a.body)
 	}

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // hostileText would clear the screen, ring the bell, overwrite its line and reverse the text after it.
@@ -35,11 +35,11 @@ func TestRolloutHistoryEscapesControls(t *testing.T) {
 
 func TestOwnOutputEscapesControls(t *testing.T) {
 	host := startHost(t)
-	host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+	host.Backend.OnWhy = func(name types.NamespacedName) (*whyinfo.Why, error) {
 		if name.Name == "broken" {
 			return nil, errors.New(hostileText)
 		}
-		return &daemonset.Why{Rollout: daemonset.WhyRollout{Message: hostileText}, Hosts: []daemonset.WhyHost{{Host: "host-01", Message: hostileText}}}, nil
+		return &whyinfo.Why{Rollout: whyinfo.Rollout{Message: hostileText}, Hosts: []whyinfo.Host{{Host: "host-01", Message: hostileText}}}, nil
 	}
 	for _, name := range []string{"web", "broken"} {
 		out, _ := process(t, host, "why", name).CombinedOutput() // broken fails, and prints the text as an error

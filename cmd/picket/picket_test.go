@@ -30,8 +30,8 @@ import (
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/pki"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 func TestMain(m *testing.M) {
@@ -108,31 +108,31 @@ func serve(host *apitest.Host) *apitest.Host {
 }
 
 // why is of web, which is blocked, and of done in the namespace shop, which no host runs.
-func why(name types.NamespacedName) (*daemonset.Why, error) {
-	answer := &daemonset.Why{ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name}}
+func why(name types.NamespacedName) (*whyinfo.Why, error) {
+	answer := &whyinfo.Why{ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name}}
 	switch name.String() {
 	case "shop/done":
-		answer.Rollout = daemonset.WhyRollout{State: reasons.Complete, Message: "complete: no host is to run it"}
-		answer.Waves = []daemonset.WhyWave{{Selector: "canary=true", State: daemonset.WaveDone}, {State: daemonset.WaveDone}}
+		answer.Rollout = whyinfo.Rollout{State: reasons.Complete, Message: "complete: no host is to run it"}
+		answer.Waves = []whyinfo.Wave{{Selector: "canary=true", State: whyinfo.WaveDone}, {State: whyinfo.WaveDone}}
 	case "default/waves":
 		end := metav1.NewTime(time.Date(2026, 12, 21, 12, 13, 5, 0, time.UTC))
-		answer.Rollout = daemonset.WhyRollout{
+		answer.Rollout = whyinfo.Rollout{
 			State: reasons.Held, Message: "held: 2 of 9 pods are updated; wave 2 of 3 (zone=a) is updated and awaits promotion", Command: "picket rollout promote ds/waves",
 		}
-		answer.Waves = []daemonset.WhyWave{
+		answer.Waves = []whyinfo.Wave{
 			{Selector: "canary=true", State: reasons.Soaking, SoakSeconds: 600, Hosts: 1, Updated: 1, Available: 1, Until: &end},
 			{Selector: "zone=a", State: reasons.Held, Hold: true, Hosts: 1, Updated: 1, Available: 1},
-			{State: daemonset.WaveWaiting, Hosts: 7},
+			{State: whyinfo.WaveWaiting, Hosts: 7},
 		}
 	case "shop/failing":
-		answer.Rollout = daemonset.WhyRollout{State: reasons.Progressing, Revision: 2}
-		answer.Waves = []daemonset.WhyWave{{Selector: "canary=true", State: daemonset.WaveOpen, Hosts: 1, Updated: 1}, {State: daemonset.WaveWaiting, Hosts: 2}}
-		answer.Hosts = []daemonset.WhyHost{{Host: "host-01", Placed: true, Wave: 1, Current: true, State: reasons.NotReady, Reason: "CrashLoopBackOff"}}
+		answer.Rollout = whyinfo.Rollout{State: reasons.Progressing, Revision: 2}
+		answer.Waves = []whyinfo.Wave{{Selector: "canary=true", State: whyinfo.WaveOpen, Hosts: 1, Updated: 1}, {State: whyinfo.WaveWaiting, Hosts: 2}}
+		answer.Hosts = []whyinfo.Host{{Host: "host-01", Placed: true, Wave: 1, Current: true, State: reasons.NotReady, Reason: "CrashLoopBackOff"}}
 	case "default/web":
-		answer.Rollout = daemonset.WhyRollout{
+		answer.Rollout = whyinfo.Rollout{
 			State: reasons.Blocked, Message: "blocked: 1 of 3 pods are updated; host-03, lost in the update, may come back", Command: "picket delete node host-03",
 		}
-		answer.Hosts = []daemonset.WhyHost{
+		answer.Hosts = []whyinfo.Host{
 			{Host: "host-01", Placed: true, By: "disktype=ssd", Pod: "web-x2z4k", Revision: 3, RevisionHash: "5d4f", Current: true, State: reasons.Available},
 			{Host: "host-02", Placed: true, By: "disktype=ssd", Pod: "web-aaaaa", Revision: 2, RevisionHash: "6b8c", State: reasons.Available, Message: "waiting for host-03"},
 			{Host: "host-03", Placed: true, Guess: true, Pod: "web-bbbbb", RevisionHash: "7f9c", State: reasons.Silent, Message: "no word from it since noon"},

@@ -18,6 +18,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/statuscmd"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // applyAndWait runs apply --wait for web, gives web a status, and returns the command's output and exit code.
@@ -50,8 +51,8 @@ func TestCommandsShowWhyAPodCrashes(t *testing.T) {
 	}
 	web := clitest.SetOf("default", "web", 1, 1, 0, "ProgressDeadlineExceeded")
 	web.Status.Conditions = append(web.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: reasons.HostStuck})
-	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-		return clitest.WhyOf(web, reasons.Blocked, "", daemonset.WhyHost{Host: "host-01", Placed: true, Pod: pod.Name, State: reasons.Failed, Reason: "CrashLoopBackOff"}), nil
+	host.Backend.OnWhy = func(types.NamespacedName) (*whyinfo.Why, error) {
+		return clitest.WhyOf(web, reasons.Blocked, "", whyinfo.Host{Host: "host-01", Placed: true, Pod: pod.Name, State: reasons.Failed, Reason: "CrashLoopBackOff"}), nil
 	}
 	const want = `container web exited with code 3. Last log line: "no database\x1b[2J, previous=true"`
 	if out, code := applyAndWait(t, host, web.Status); code != 1 || !strings.Contains(out, want) {
@@ -71,7 +72,7 @@ func TestCommandsNoteADaemonSetWithoutHosts(t *testing.T) {
 	host := startHost(t)
 	web := clitest.SetOf("default", "web", 0, 0, 0, "RolloutComplete")
 	const note = "this DaemonSet matches no host: node selector gpu=a does not match (host-01)"
-	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) { return clitest.WhyOf(web, "NoHosts", note), nil }
+	host.Backend.OnWhy = func(types.NamespacedName) (*whyinfo.Why, error) { return clitest.WhyOf(web, "NoHosts", note), nil }
 	check := func(out string, code int) {
 		t.Helper()
 		if code != 0 || !strings.Contains(out, note) || !strings.Contains(out, "picket go on") || strings.Contains(out, "Complete") {
@@ -96,7 +97,7 @@ func TestStatusJudgesDaemonSetsBeyondItsLimit(t *testing.T) {
 	unobserved.Generation = 2
 	var explainsAll atomic.Bool
 	host := startHost(t)
-	host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+	host.Backend.OnWhy = func(name types.NamespacedName) (*whyinfo.Why, error) {
 		if name.Name == "z" && !explainsAll.Load() {
 			return nil, apierrors.NewNotFound(appsv1.Resource("daemonsets"), name.Name)
 		}

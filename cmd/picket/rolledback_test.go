@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -79,7 +80,7 @@ func TestTheCauseOfACrashLoopNamesItsLimit(t *testing.T) {
 		host := startHost(t, func(o *api.Options) {
 			o.FailureLog = func(context.Context, types.NamespacedName, int64) (string, error) { return c.log, nil }
 		})
-		host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+		host.Backend.OnWhy = func(name types.NamespacedName) (*whyinfo.Why, error) {
 			answer, err := why(name)
 			answer.Failure = &failure.Failure{Revision: 2, Host: "host-01", Cause: failure.Cause{Reason: c.reason, Pod: "web-x2z4k"}}
 			return answer, err

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // What is wrong with a pod is told in full, though its host tells others no more than a word.
@@ -28,8 +29,8 @@ func TestTroubleOfAnotherHostsPodInFull(t *testing.T) {
 	}
 	nope := clitest.SetOf("default", "nope", 1, 1, 0, "WaitingForAvailability")
 	host.Cache.Set(apitest.DaemonSets, nope)
-	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-		return clitest.WhyOf(nope, reasons.Progressing, "", daemonset.WhyHost{
+	host.Backend.OnWhy = func(types.NamespacedName) (*whyinfo.Why, error) {
+		return clitest.WhyOf(nope, reasons.Progressing, "", whyinfo.Host{
 			Host: "host-02", Placed: true, Pod: "nope-x", State: reasons.NotReady, Reason: "ErrImagePull", Message: "pod nope-x is pending: ErrImagePull",
 		}), nil
 	}
@@ -50,10 +51,10 @@ func TestTheCauseStandsAboveAFailedLookup(t *testing.T) {
 		web.Spec.Template.Spec.Containers = []corev1.Container{{Image: "web:latest", ImagePullPolicy: corev1.PullAlways}}
 		web.Status.Conditions = append(web.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionImages, Reason: reason, Message: lookup})
 		host.Cache.Set(apitest.DaemonSets, web)
-		host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
+		host.Backend.OnWhy = func(types.NamespacedName) (*whyinfo.Why, error) {
 			answer := clitest.WhyOf(web, reasons.Progressing, "",
-				daemonset.WhyHost{Host: "host-01", Placed: true, Pod: "gone", State: reasons.NotReady, Reason: "Error", Message: cause})
-			answer.Images = []daemonset.WhyImage{{Reference: "web:latest", Reason: reason, Message: lookup}}
+				whyinfo.Host{Host: "host-01", Placed: true, Pod: "gone", State: reasons.NotReady, Reason: "Error", Message: cause})
+			answer.Images = []whyinfo.Image{{Reference: "web:latest", Reason: reason, Message: lookup}}
 			return answer, nil
 		}
 		for _, command := range []string{"status", "why web"} {

@@ -14,9 +14,9 @@ import (
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
 )
@@ -97,9 +97,9 @@ func TestPromotionPastACheckNeedsConfirmation(t *testing.T) {
 	host := startHost(t, func(o *api.Options) {
 		o.Promoter = apitest.Promoter(func(types.NamespacedName, api.Promotion) (string, error) { return "wave 2", nil })
 	})
-	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-		return &daemonset.Why{
-			Waves: []daemonset.WhyWave{{State: reasons.Held, Available: 1}, {State: daemonset.WaveWaiting}},
+	host.Backend.OnWhy = func(types.NamespacedName) (*whyinfo.Why, error) {
+		return &whyinfo.Why{
+			Waves: []whyinfo.Wave{{State: reasons.Held, Available: 1}, {State: whyinfo.WaveWaiting}},
 			Check: &wavecheck.Round{Outcome: wavecheck.Unknown},
 		}, nil
 	}
@@ -116,10 +116,10 @@ func TestPromotionWaitsForTheFirstResult(t *testing.T) {
 		o.Promoter = apitest.Promoter(func(types.NamespacedName, api.Promotion) (string, error) { return "wave 2", nil })
 	})
 	var asked atomic.Bool
-	host.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-		why := &daemonset.Why{
-			Waves: []daemonset.WhyWave{{State: reasons.Held, Available: 1}, {State: daemonset.WaveWaiting}},
-			Hosts: []daemonset.WhyHost{{Host: "a", Wave: 1, Current: true, State: reasons.Available, Disruptions: 2}},
+	host.Backend.OnWhy = func(types.NamespacedName) (*whyinfo.Why, error) {
+		why := &whyinfo.Why{
+			Waves: []whyinfo.Wave{{State: reasons.Held, Available: 1}, {State: whyinfo.WaveWaiting}},
+			Hosts: []whyinfo.Host{{Host: "a", Wave: 1, Current: true, State: reasons.Available, Disruptions: 2}},
 			Check: &wavecheck.Round{Outcome: wavecheck.Unknown, Early: true},
 		}
 		if asked.Swap(true) {
@@ -137,7 +137,7 @@ func TestPromoteAJob(t *testing.T) {
 	host := startHost(t, func(o *api.Options) {
 		o.JobReport = func(context.Context, types.NamespacedName) (*job.Report, error) {
 			return &job.Report{
-				Waves: []daemonset.WhyWave{{State: reasons.Held}, {State: daemonset.WaveWaiting}},
+				Waves: []whyinfo.Wave{{State: reasons.Held}, {State: whyinfo.WaveWaiting}},
 				Hosts: []job.Host{{Node: "host-01", Wave: 1, State: job.Failed}, {Node: "host-02", Wave: 2, Unreachable: true}},
 			}, nil
 		}

@@ -17,9 +17,9 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
 	"github.com/picketd/picket/cmd/picket/internal/statuscmd"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // startHostWithJobs is startHost with the failed Job default/migrate, and the Job ops/kernel, which is rebooting host-02. In ops there are
@@ -53,7 +53,7 @@ func startHostWithJobs(t testing.TB, options ...func(*api.Options)) *apitest.Hos
 	for i := range statuscmd.MaxWhyRequests + 1 {
 		host.Cache.Set(apitest.DaemonSets, clitest.SetOf("ops", fmt.Sprintf("daemon-%02d", i), 2, 1, 1, "RolloutInProgress"))
 	}
-	host.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+	host.Backend.OnWhy = func(name types.NamespacedName) (*whyinfo.Why, error) {
 		if name.Namespace != "ops" {
 			return why(name)
 		}
@@ -78,7 +78,7 @@ func reportsOfJobs() map[types.NamespacedName]*job.Report {
 		},
 		{Namespace: "ops", Name: "kernel"}: {
 			State: job.JobRunning, Message: "succeeded on 1 of 2 hosts", Counts: job.Counts{Desired: 2, Succeeded: 1, Running: 1},
-			Waves: []daemonset.WhyWave{{Selector: "canary=true", State: daemonset.WaveDone, Hosts: 1, Updated: 1, Available: 1}, {State: daemonset.WaveOpen, Hosts: 1}},
+			Waves: []whyinfo.Wave{{Selector: "canary=true", State: whyinfo.WaveDone, Hosts: 1, Updated: 1, Available: 1}, {State: whyinfo.WaveOpen, Hosts: 1}},
 			Hosts: []job.Host{{Node: "host-01", State: job.Succeeded}, {Node: "host-02", State: job.Rebooting, Message: "the host is rebooting"}},
 		},
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -125,12 +126,12 @@ func planCordon(on bool) func(context.Context, user, string, string) (plan, erro
 // planPromote ends the currently open wave only. Warnings are part of the confirmation, so it does not cover a canary that fails
 // afterwards.
 func planPromote(ctx context.Context, u user, namespace, name string) (plan, error) {
-	why := &daemonset.Why{}
+	why := &whyinfo.Why{}
 	if err := u.api.get(ctx, route.DaemonSetWhy.Path(namespace, name), nil, why); err != nil {
 		return plan{}, err
 	}
-	begun := []string{daemonset.WaveOpen, reasons.Soaking, reasons.Held, daemonset.WaveStuck}
-	open := slices.IndexFunc(why.Waves, func(w daemonset.WhyWave) bool { return slices.Contains(begun, w.State) })
+	begun := []string{whyinfo.WaveOpen, reasons.Soaking, reasons.Held, whyinfo.WaveStuck}
+	open := slices.IndexFunc(why.Waves, func(w whyinfo.Wave) bool { return slices.Contains(begun, w.State) })
 	if open < 0 || open == len(why.Waves)-1 {
 		return plan{}, &Refusal{http.StatusConflict, "cannot promote the rollout: no wave is in progress, or the current wave is the last wave"}
 	}
@@ -138,7 +139,7 @@ func planPromote(ctx context.Context, u user, namespace, name string) (plan, err
 	if hosts := anomalousHosts(why); len(hosts) > 0 {
 		exactly += " It accepts the anomaly on " + daemonset.Named(hosts) + "."
 	}
-	if warning := why.PromotionWarning(); warning != "" {
+	if warning := daemonset.PromotionWarning(why); warning != "" {
 		exactly += " Warning: " + warning + ". Promote anyway?"
 	}
 	return plan{exactly: exactly, request: request{

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // user handles the requests of one dashboard user, with that user's permissions.
@@ -119,9 +120,9 @@ func (u user) getPod(r *http.Request) (any, error) {
 }
 
 type daemonSetPage struct {
-	Why    *daemonset.Why `json:"why"` // Hosts is omitted in a large fleet
-	Groups []group        `json:"groups"`
-	Times  times          `json:"times,omitempty"`
+	Why    *whyinfo.Why `json:"why"` // Hosts is omitted in a large fleet
+	Groups []group      `json:"groups"`
+	Times  times        `json:"times,omitempty"`
 	// Overrides has the override of each host of Why as text. It is omitted if no host has an override.
 	Overrides map[string]string `json:"overrides,omitempty"`
 	// Outlook is what happens next while a new pod is in trouble.
@@ -138,11 +139,11 @@ type daemonSetPage struct {
 
 // group holds hosts with the same state and reason.
 type group struct {
-	First    daemonset.WhyHost `json:"first"`
-	Names    []string          `json:"names"` // at most maxListedHosts
-	Count    int               `json:"count"`
-	Troubled bool              `json:"troubled"`
-	Override string            `json:"override,omitempty"` // omitted if no host of any group has an override
+	First    whyinfo.Host `json:"first"`
+	Names    []string     `json:"names"` // at most maxListedHosts
+	Count    int          `json:"count"`
+	Troubled bool         `json:"troubled"`
+	Override string       `json:"override,omitempty"` // omitted if no host of any group has an override
 }
 
 // describeHosts derives Groups and Overrides from Why.
@@ -170,7 +171,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, page, ds := r.Context(), daemonSetPage{Why: &daemonset.Why{}, Groups: []group{}}, &appsv1.DaemonSet{}
+	ctx, page, ds := r.Context(), daemonSetPage{Why: &whyinfo.Why{}, Groups: []group{}}, &appsv1.DaemonSet{}
 	if err := u.api.get(ctx, daemonSetPath(namespace, name), nil, ds); err != nil {
 		return nil, err
 	}
@@ -208,7 +209,7 @@ func (u user) findPod(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	why, found := &daemonset.Why{}, map[string]string{"pod": ""}
+	why, found := &whyinfo.Why{}, map[string]string{"pod": ""}
 	err = u.api.get(r.Context(), route.DaemonSetWhy.Path(namespace, name), nil, why)
 	for _, h := range why.Hosts {
 		if h.Host == r.URL.Query().Get("host") {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // This file reads what only a pod's own host knows about an update: the log of a failed pod, and the comparison of two pods.
@@ -19,7 +19,7 @@ type failureView struct {
 	LogError string `json:"logError,omitempty"`
 }
 
-func (a API) describeFailure(ctx context.Context, cause string, why *daemonset.Why) *failureView {
+func (a API) describeFailure(ctx context.Context, cause string, why *whyinfo.Why) *failureView {
 	view := &failureView{Cause: cause}
 	if why.Failure == nil {
 		return view
@@ -42,7 +42,7 @@ type comparisonView struct {
 }
 
 // describeComparisons returns the comparisons of the first hosts, and the number of further hosts that have a comparison.
-func (a API) describeComparisons(ctx context.Context, why *daemonset.Why) (views []comparisonView, omitted int) {
+func (a API) describeComparisons(ctx context.Context, why *whyinfo.Why) (views []comparisonView, omitted int) {
 	list, omitted := report.FetchComparisons(ctx, why, a.getText)
 	for _, c := range list {
 		view := comparisonView{Host: c.Host, At: c.At}
@@ -103,7 +103,7 @@ func (w *watcher) refreshEvidence(ctx context.Context, f *watchedSet) {
 }
 
 // fetchEvidence ignores errors: the overview is useful without evidence, and the page of the DaemonSet shows them.
-func (a API) fetchEvidence(ctx context.Context, of subject, why *daemonset.Why) evidence {
+func (a API) fetchEvidence(ctx context.Context, of subject, why *whyinfo.Why) evidence {
 	if !of.isAnomaly {
 		view := a.describeFailure(ctx, "", why)
 		return evidence{subject: of, logLine: lastLine(view.Log), isFinal: view.LogError == ""}

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // jobReports returns the reports of a reboot in progress, of a failed Job, and of a complete Job with many hosts.
@@ -27,7 +28,7 @@ func jobReports() map[string]*job.Report {
 	reports := map[string]*job.Report{
 		"kernel": {
 			State: job.JobRunning, Message: "succeeded on 1 of 3 hosts", Reboot: job.RebootAlways, Counts: job.Counts{Desired: 3, Succeeded: 1, Running: 1, Waiting: 1},
-			Waves: []daemonset.WhyWave{{Selector: "canary=true", State: daemonset.WaveDone, Hosts: 1, Updated: 1, Available: 1}, {State: daemonset.WaveOpen, Hosts: 2}},
+			Waves: []whyinfo.Wave{{Selector: "canary=true", State: whyinfo.WaveDone, Hosts: 1, Updated: 1, Available: 1}, {State: whyinfo.WaveOpen, Hosts: 2}},
 			Hosts: []job.Host{
 				{Node: "host-0001", State: job.Succeeded, Since: now},
 				{Node: "host-0002", State: job.Rebooting, Message: "the host is rebooting", Since: now},

@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/sys/chans"
 )
@@ -83,7 +84,7 @@ func (w *watcher) pollNotes(ctx context.Context) {
 			prunable = nil
 		}
 		w.do(ctx, func() { w.prunable = prunable })
-		var images []daemonset.FleetImage
+		var images []whyinfo.FleetImage
 		if w.mayHaveImagesAtRisk(ctx) && w.api.get(ctx, route.Images, url.Values{"atRisk": {"true"}}, &images) != nil {
 			images = nil
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -112,7 +113,7 @@ func (s *simulated) change(name string, change func(*daemonset.Status), hosts ..
 	s.tell(name)
 }
 
-func (s *simulated) why(name types.NamespacedName) (*daemonset.Why, error) {
+func (s *simulated) why(name types.NamespacedName) (*whyinfo.Why, error) {
 	s.mu.Lock()
 	set := s.sets[name.Name]
 	if set == nil {

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
@@ -62,10 +62,10 @@ type label struct {
 type daemonSetRow struct {
 	Key string `json:"key"` // namespace/name
 	// Cells has one of the cell constants for each host.
-	Cells   string               `json:"cells"`
-	Rollout daemonset.WhyRollout `json:"rollout"`
-	Waves   []daemonset.WhyWave  `json:"waves,omitempty"`
-	Times   times                `json:"times,omitempty"`
+	Cells   string          `json:"cells"`
+	Rollout whyinfo.Rollout `json:"rollout"`
+	Waves   []whyinfo.Wave  `json:"waves,omitempty"`
+	Times   times           `json:"times,omitempty"`
 	// Next lists the first hosts that wait for their update.
 	Next []string `json:"next,omitempty"`
 	// Canaries are the hosts of the first wave, until it has ended. Anomalies are the hosts whose new pod has an anomaly.
@@ -82,7 +82,7 @@ func (r *daemonSetRow) changesSilently() bool {
 	if r == nil {
 		return false
 	}
-	soaks := slices.ContainsFunc(r.Waves, func(w daemonset.WhyWave) bool { return w.State == reasons.Soaking })
+	soaks := slices.ContainsFunc(r.Waves, func(w whyinfo.Wave) bool { return w.State == reasons.Soaking })
 	return soaks || r.Anomalies != nil || strings.ContainsRune(r.Cells, cellChanging)
 }
 
@@ -104,7 +104,7 @@ const settleTime = 15 * time.Second
 // startingReasons are the reasons that are normal for a starting pod.
 var startingReasons = []string{"", reasons.ContainerCreating, reasons.PodInitializing, reasons.NotReady, reasons.NoPod, reasons.ReadinessProbe}
 
-func cellOf(h daemonset.WhyHost, now time.Time) byte {
+func cellOf(h whyinfo.Host, now time.Time) byte {
 	switch {
 	case h.State == reasons.Silent && (h.Placed || h.Pod != ""):
 		return cellSilent
@@ -129,14 +129,14 @@ func cellOf(h daemonset.WhyHost, now time.Time) byte {
 const maxNext = 5
 
 // newRow converts the API's response to a row. index maps host names to positions in snapshot.Hosts.
-func newRow(why *daemonset.Why, index map[string]int, now time.Time) *daemonSetRow {
+func newRow(why *whyinfo.Why, index map[string]int, now time.Time) *daemonSetRow {
 	unnamed := byte(cellNone)
 	if why.Omitted > 0 {
 		unnamed = cellAvailable
 	}
 	cells := slices.Repeat([]byte{unnamed}, len(index))
 	s := &daemonSetRow{Key: why.Namespace + "/" + why.Name, Rollout: why.Rollout, Waves: why.Waves, Times: timesOfUpdate(why)}
-	open := 1 + slices.IndexFunc(why.Waves, func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
+	open := 1 + slices.IndexFunc(why.Waves, func(w whyinfo.Wave) bool { return w.State != whyinfo.WaveDone })
 	for _, h := range why.Hosts {
 		i, known := index[h.Host]
 		if !known {

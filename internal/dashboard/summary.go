@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 const (
@@ -54,7 +54,7 @@ func (d detail) belongsTo(p report.Problem) bool {
 
 // onlyFailingHosts returns a copy of why that has only the hosts with a problem, an anomaly or a note. Unlike in `picket status`, a
 // starting pod is no problem.
-func onlyFailingHosts(why *daemonset.Why, now time.Time) *daemonset.Why {
+func onlyFailingHosts(why *whyinfo.Why, now time.Time) *whyinfo.Why {
 	failing := *why
 	failing.Hosts = nil
 	for _, h := range why.Hosts {

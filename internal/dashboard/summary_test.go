@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
@@ -65,7 +66,7 @@ func TestPodThatNeverStartsBecomesAProblem(t *testing.T) {
 		meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
 		w.setChanged(&appsv1.DaemonSet{ObjectMeta: meta}, false)
 		for _, wantOK := range []bool{true, false} {
-			w.applyWhy(w.sets["default/web"], &daemonset.Why{ObjectMeta: meta, Hosts: []daemonset.WhyHost{{Host: "a", Placed: true, State: reasons.NoPod}}})
+			w.applyWhy(w.sets["default/web"], &whyinfo.Why{ObjectMeta: meta, Hosts: []whyinfo.Host{{Host: "a", Placed: true, State: reasons.NoPod}}})
 			if sum := w.buildSnapshot(t.Context()).Sum; sum.OK != wantOK {
 				t.Errorf("the summary is %+v, want OK %v", sum, wantOK)
 			}
@@ -77,7 +78,7 @@ func TestPodThatNeverStartsBecomesAProblem(t *testing.T) {
 func TestChangedLabelsAreANote(t *testing.T) {
 	w := watcherOf(ready)
 	meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
-	why := &daemonset.Why{ObjectMeta: meta, Hosts: []daemonset.WhyHost{
+	why := &whyinfo.Why{ObjectMeta: meta, Hosts: []whyinfo.Host{
 		{Host: "a", Pod: "web-a", Placed: true, Current: true, State: reasons.Available, Override: 2, OverrideName: "role=db", LabelsChanged: true},
 	}}
 	w.setChanged(&appsv1.DaemonSet{ObjectMeta: meta}, false)
@@ -153,7 +154,7 @@ func TestUncheckedOverridesAreAProblem(t *testing.T) {
 	ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", Generation: 1}}
 	ds.Spec.Template.Annotations = map[string]string{overrides.Annotation: "- nodes"}
 	w.setChanged(ds, false)
-	w.applyWhy(w.sets["default/web"], &daemonset.Why{ObjectMeta: ds.ObjectMeta})
+	w.applyWhy(w.sets["default/web"], &whyinfo.Why{ObjectMeta: ds.ObjectMeta})
 
 	if got := problemTitles(t.Context(), w); got != "Overrides are invalid;" {
 		t.Errorf("got %q", got)

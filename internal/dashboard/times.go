@@ -7,8 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
@@ -33,7 +33,7 @@ func (list *times) addOptional(t *metav1.Time) {
 }
 
 // timesOfUpdate returns the times of a DaemonSet's waves, hosts and check.
-func timesOfUpdate(why *daemonset.Why) (list times) {
+func timesOfUpdate(why *whyinfo.Why) (list times) {
 	for _, w := range why.Waves {
 		list.addOptional(w.Until)
 	}

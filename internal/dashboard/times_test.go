@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
@@ -25,7 +26,7 @@ func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 func TestDeadlinesOfAnUpdateAreRelative(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	s := simulate(t, 4, 2, []string{"web"})
-	s.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+	s.Backend.OnWhy = func(name types.NamespacedName) (*whyinfo.Why, error) {
 		why, err := s.why(name)
 		if err == nil {
 			r := wavecheck.Result{Host: "host-0002", Outcome: wavecheck.Recovering, FailedAt: now.Add(-20 * time.Second), Until: now.Add(40 * time.Second)}

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
 )
@@ -42,7 +43,7 @@ func TestReasonsAreNew(t *testing.T) {
 
 func TestPageShowsTheCheckAndTheWindow(t *testing.T) {
 	s := simulate(t, 3, 1, []string{"web"})
-	s.Backend.OnWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+	s.Backend.OnWhy = func(name types.NamespacedName) (*whyinfo.Why, error) {
 		why, err := s.why(name)
 		if err == nil {
 			why.Check = new(wavecheck.Summarize(time.Now(), []wavecheck.Result{wavecheck.ResultOf("host-0001", []float64{0.375})}, nil))

@@ -12,17 +12,18 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file describes an update for the overview: its canaries, and why it has stopped.
 
 // isHeldByAnomaly reports whether an anomaly is what blocks the rollout. A single anomaly does not hold a large wave.
-func isHeldByAnomaly(ds *appsv1.DaemonSet, why *daemonset.Why) bool {
+func isHeldByAnomaly(ds *appsv1.DaemonSet, why *whyinfo.Why) bool {
 	return why.Rollout.State == reasons.Blocked && report.ConditionOf(ds, daemonset.ConditionBlocked).Reason == reasons.AnomalyHeld
 }
 
-func anomalousHosts(why *daemonset.Why) (names []string) {
+func anomalousHosts(why *whyinfo.Why) (names []string) {
 	for _, h := range why.Hosts {
 		if h.Anomaly {
 			names = append(names, h.Host)
@@ -49,7 +50,7 @@ func newHostList(names []string) *hostList {
 // canary that is well. nodes are in the order of the row's cells.
 func canariesOf(ds *appsv1.DaemonSet, row *daemonSetRow, nodes []corev1.Node) (names []string) {
 	waves := daemonset.WavesOf(ds)
-	inFirstWave := len(row.Waves) > 0 && row.Waves[0].State != daemonset.WaveDone
+	inFirstWave := len(row.Waves) > 0 && row.Waves[0].State != whyinfo.WaveDone
 	if len(waves) == 0 || !inFirstWave {
 		return nil
 	}
@@ -89,7 +90,7 @@ func (f *watchedSet) leadWithCause(p *problem) {
 }
 
 // describeRollback returns how far a rollback has come, what stops it, and the advice that replaces a command.
-func describeRollback(ds *appsv1.DaemonSet, why *daemonset.Why) []string {
+func describeRollback(ds *appsv1.DaemonSet, why *whyinfo.Why) []string {
 	r := why.Rollout
 	lines := []string{fmt.Sprintf("%d of %d pods run the restored revision", r.Updated, r.Desired)}
 	if daemonset.Paused(ds) {

@@ -18,11 +18,11 @@ import (
 
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/fleetinfo"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/sys/chans"
 )
@@ -59,7 +59,7 @@ type watcher struct {
 	details  details // of the hosts' problems
 
 	prunable     *prune.Result
-	imagesAtRisk []daemonset.FleetImage
+	imagesAtRisk []whyinfo.FleetImage
 }
 
 // hostIndex holds the parts of a snapshot that are derived from the Nodes.
@@ -305,14 +305,14 @@ func (w *watcher) fillFromCounts(f *watchedSet) bool {
 	f.hosts, f.details, f.firstSeen, f.input = hosts.names, details{}, nil, f.newInput(nil)
 	f.row = &daemonSetRow{
 		Key: f.ds.Namespace + "/" + f.ds.Name, Cells: strings.Repeat(string(cellAvailable), len(hosts.names)),
-		Rollout: daemonset.WhyRollout{State: reasons.Complete, Desired: all, Updated: all, Available: all},
+		Rollout: whyinfo.Rollout{State: reasons.Complete, Desired: all, Updated: all, Available: all},
 	}
 	return true
 }
 
 func (w *watcher) fetchWhy(ctx context.Context, f *watchedSet, namespace, name string) {
 	began := time.Now()
-	why := &daemonset.Why{}
+	why := &whyinfo.Why{}
 	err := w.api.get(ctx, route.DaemonSetWhy.Path(namespace, name), url.Values{"omit": {"well"}}, why)
 	took := time.Since(began)
 	w.do(ctx, func() {
@@ -334,7 +334,7 @@ func (w *watcher) fetchWhy(ctx context.Context, f *watchedSet, namespace, name s
 }
 
 // applyWhy stores the state of a daemon set's hosts.
-func (w *watcher) applyWhy(f *watchedSet, why *daemonset.Why) {
+func (w *watcher) applyWhy(f *watchedSet, why *whyinfo.Why) {
 	f.hosts = w.currentHosts().names
 	index := make(map[string]int, len(f.hosts))
 	for i, host := range f.hosts {
@@ -350,7 +350,7 @@ func (w *watcher) applyWhy(f *watchedSet, why *daemonset.Why) {
 }
 
 // newInput returns the daemon set for the health report. Valid overrides are rendered once per generation, and not for every report.
-func (f *watchedSet) newInput(why *daemonset.Why) report.DaemonSet {
+func (f *watchedSet) newInput(why *whyinfo.Why) report.DaemonSet {
 	valid := (f.validated != nil && f.validated.UID == f.ds.UID && f.validated.Generation == f.ds.Generation) || report.ValidateOverrides(f.ds) == nil
 	if valid {
 		f.validated = f.ds
@@ -359,7 +359,7 @@ func (f *watchedSet) newInput(why *daemonset.Why) report.DaemonSet {
 }
 
 // fillSince sets the missing times of starting pods. Without a time, a pod that never starts would never count as a problem.
-func (f *watchedSet) fillSince(why *daemonset.Why, now time.Time) {
+func (f *watchedSet) fillSince(why *whyinfo.Why, now time.Time) {
 	old := f.firstSeen
 	f.firstSeen = map[string]time.Time{}
 	for i := range why.Hosts {

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -43,7 +43,7 @@ func (a *agents) measureHalfBroken(ctx context.Context, l *lab.Lab) error {
 		return err
 	}
 	took := a.await(ctx, began, func(ctx context.Context) string {
-		var why daemonset.Why
+		var why whyinfo.Why
 		if err := a.doors[0].get(ctx, route.DaemonSetWhy.Path("default", "scale"), &why); err != nil {
 			return err.Error()
 		}

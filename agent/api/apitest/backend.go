@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // The group resources that tests use.
@@ -54,7 +55,7 @@ type Backend struct {
 	OnExec   func(ctx context.Context, pod *corev1.Pod, container string, e api.Exec) (int, error)
 	OnAttach func(ctx context.Context, pod *corev1.Pod, container string, streams api.Streams) error
 	OnDial   func(ctx context.Context, pod *corev1.Pod, port uint16) (net.Conn, error)
-	OnWhy    func(name types.NamespacedName) (*daemonset.Why, error)
+	OnWhy    func(name types.NamespacedName) (*whyinfo.Why, error)
 	OnUsage  func(kind string) ([]cache.Object, error)
 
 	mu     sync.Mutex
@@ -151,7 +152,7 @@ func (b *Backend) Dial(ctx context.Context, pod *corev1.Pod, port uint16) (net.C
 	return b.OnDial(ctx, pod, port)
 }
 
-func (b *Backend) Why(_ context.Context, name types.NamespacedName) (*daemonset.Why, error) {
+func (b *Backend) Why(_ context.Context, name types.NamespacedName) (*whyinfo.Why, error) {
 	if b.OnWhy == nil {
 		return nil, apierrors.NewNotFound(DaemonSets, name.Name)
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // Images implements api.Images for one host. It starts without images. The reference "absent" cannot be resolved.
@@ -17,8 +17,8 @@ type Images struct {
 	has map[string]bool // by digest
 }
 
-func (*Images) Images(context.Context) ([]daemonset.FleetImage, error) {
-	return []daemonset.FleetImage{{Reference: "busybox", DaemonSets: []string{"default/web"}}}, nil
+func (*Images) Images(context.Context) ([]whyinfo.FleetImage, error) {
+	return []whyinfo.FleetImage{{Reference: "busybox", DaemonSets: []string{"default/web"}}}, nil
 }
 
 // ImagesReady returns the pulled images.
@@ -33,14 +33,14 @@ func (i *Images) ImagesReady(context.Context) (map[string]string, error) {
 }
 
 // ImagesReceived returns two images, of which the fleet uses one.
-func (*Images) ImagesReceived() []daemonset.FleetImage {
-	received := []daemonset.ReceivedImage{{Host: "host-01", FromHosts: 2, FromRegistries: 1}}
-	return []daemonset.FleetImage{{Reference: "busybox:latest", Digest: "sha256:busybox", Received: received}, {Reference: "old", Digest: "sha256:old", Received: received}}
+func (*Images) ImagesReceived() []whyinfo.FleetImage {
+	received := []whyinfo.ReceivedImage{{Host: "host-01", FromHosts: 2, FromRegistries: 1}}
+	return []whyinfo.FleetImage{{Reference: "busybox:latest", Digest: "sha256:busybox", Received: received}, {Reference: "old", Digest: "sha256:old", Received: received}}
 }
 
 // ImagesAtRisk returns the image "app".
-func (*Images) ImagesAtRisk(context.Context) ([]daemonset.FleetImage, error) {
-	return []daemonset.FleetImage{{Reference: "app", Digest: "sha256:app", DaemonSets: []string{"default/web"}, Running: []string{"host-01"}, Registry: "it refuses"}}, nil
+func (*Images) ImagesAtRisk(context.Context) ([]whyinfo.FleetImage, error) {
+	return []whyinfo.FleetImage{{Reference: "app", Digest: "sha256:app", DaemonSets: []string{"default/web"}, Running: []string{"host-01"}, Registry: "it refuses"}}, nil
 }
 
 // ImportImages accepts any text except "{}" as an archive.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
 
@@ -42,7 +42,7 @@ func (h *FleetHost) RolledOut() bool {
 func (h *FleetHost) FleetStatus() *report.Status {
 	h.T.Helper()
 	ds := h.DaemonSet("web")
-	var why *daemonset.Why
+	var why *whyinfo.Why
 	if !report.IsSettled(ds) {
 		var err error
 		why, err = (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), Web)

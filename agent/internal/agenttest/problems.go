@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -98,7 +98,7 @@ func (h *Host) PodReport() *report.Status {
 	}
 	in := report.Input{Nodes: hosts}
 	for _, ds := range core.ListCached[*appsv1.DaemonSet](h.Loop.Env, objects.ResourceDaemonSets) {
-		var why *daemonset.Why
+		var why *whyinfo.Why
 		if !report.IsSettled(ds) {
 			var err error
 			why, err = (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})

@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/internal/workload/rollout"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -43,7 +44,7 @@ func WebRollingBack(container, image string) string {
 	return WebWithSpec("Rollback", fmt.Sprintf(`containers: [{name: %s, image: %q, envFrom: [{configMapRef: {name: settings}}]}]`, container, image))
 }
 
-func (h *FleetHost) Why() *daemonset.Why {
+func (h *FleetHost) Why() *whyinfo.Why {
 	h.T.Helper()
 	why, err := (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), Web)
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/picketd/picket/agent/internal/store/conflicts"
 	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/manifest"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -103,7 +103,7 @@ func TestAnImageThatIsPresent(t *testing.T) {
 			t.Errorf("what was known at once is told as news: %q", e)
 		}
 		why, err := (&wiring.Backend{Loop: f.Hosts[2].Loop}).Why(t.Context(), agenttest.Web)
-		if err != nil || !slices.Equal(why.Images, []daemonset.WhyImage{{Reference: "busybox:1", Digest: ours}}) {
+		if err != nil || !slices.Equal(why.Images, []whyinfo.Image{{Reference: "busybox:1", Digest: ours}}) {
 			t.Errorf("%+v, %v", why, err)
 		}
 		var pinned []string

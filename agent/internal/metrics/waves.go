@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
@@ -26,7 +27,7 @@ type Wave struct {
 // maxAwaitedHosts limits the series of picket_rollout_wave_waits_for for each DaemonSet.
 const maxAwaitedHosts = 5
 
-var waveStates = [...]string{daemonset.WaveWaiting, daemonset.WaveOpen, reasons.Soaking, reasons.Held, daemonset.WaveStuck}
+var waveStates = [...]string{whyinfo.WaveWaiting, whyinfo.WaveOpen, reasons.Soaking, reasons.Held, whyinfo.WaveStuck}
 
 var waveFamilies = []family[Wave]{
 	{

@@ -37,6 +37,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/prunedlog"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/spec/wavecheck"
@@ -209,7 +210,7 @@ func (b *Backend) Dial(ctx context.Context, p *corev1.Pod, port uint16) (net.Con
 }
 
 // Why reports the progress of a DaemonSet's rollout and the state of each host, as far as this host knows.
-func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*daemonset.Why, error) {
+func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*whyinfo.Why, error) {
 	var (
 		d        specs.Entry
 		statuses []daemonset.Status

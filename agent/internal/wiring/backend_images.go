@@ -24,13 +24,14 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/runtime"
 )
 
 // This file implements api.Images, the backend of `picket image`.
 
 // Images returns the images of all DaemonSets with the hosts that run them.
-func (b *Backend) Images(ctx context.Context) (list []daemonset.FleetImage, err error) {
+func (b *Backend) Images(ctx context.Context) (list []whyinfo.FleetImage, err error) {
 	err = b.Loop.Do(ctx, func() error {
 		for name, d := range b.Loop.Specs.Entries {
 			list = append(list, b.Loop.Tags.ImagesOf(name, d, d.Revisions)...)
@@ -53,10 +54,10 @@ func (b *Backend) ImagesReady(ctx context.Context) (map[string]string, error) {
 }
 
 // ImagesReceived returns how many bytes of each image came from other hosts and from registries.
-func (b *Backend) ImagesReceived() (list []daemonset.FleetImage) {
+func (b *Backend) ImagesReceived() (list []whyinfo.FleetImage) {
 	for _, i := range b.Runtime.ImagesReceived() {
-		received := daemonset.ReceivedImage{Host: b.Loop.Node.Name, FromHosts: i.FromHosts, FromRegistries: i.FromRegistries}
-		list = append(list, daemonset.FleetImage{Reference: i.Name, Digest: i.Digest, DaemonSets: []string{}, Received: []daemonset.ReceivedImage{received}})
+		received := whyinfo.ReceivedImage{Host: b.Loop.Node.Name, FromHosts: i.FromHosts, FromRegistries: i.FromRegistries}
+		list = append(list, whyinfo.FleetImage{Reference: i.Name, Digest: i.Digest, DaemonSets: []string{}, Received: []whyinfo.ReceivedImage{received}})
 	}
 	return list
 }
@@ -69,7 +70,7 @@ const (
 )
 
 // ImagesAtRisk returns the images that should run on several hosts, run on only one, and are not available from a registry.
-func (b *Backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage, err error) {
+func (b *Backend) ImagesAtRisk(ctx context.Context) (list []whyinfo.FleetImage, err error) {
 	if err := b.Loop.Do(ctx, func() error { list = b.Loop.Tags.SingleHostImages(); return nil }); err != nil {
 		return nil, err
 	}
@@ -91,7 +92,7 @@ func (b *Backend) ImagesAtRisk(ctx context.Context) (list []daemonset.FleetImage
 		})
 	}
 	asked.Wait()
-	return slices.DeleteFunc(list, func(i daemonset.FleetImage) bool { return i.Registry == "" }), nil
+	return slices.DeleteFunc(list, func(i whyinfo.FleetImage) bool { return i.Registry == "" }), nil
 }
 
 // ImportImages imports an archive on this host, and publishes the names of its images to the fleet. It returns a message for each image.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
@@ -212,8 +213,8 @@ func TestFailedCheckHalts(t *testing.T) {
 		f.door.PowerCut()
 		f.door.Boot()
 		f.expectStay(2*time.Minute, reasons.CheckFailed, "has failed its check") // the verdict is stored
-		if why := f.canary.Why(); !strings.Contains(why.PromotionWarning(), "has not passed its check") || !strings.Contains(why.Rollout.Command, "undo") {
-			t.Errorf("the warning is %q, and the command %q", why.PromotionWarning(), why.Rollout.Command)
+		if why := f.canary.Why(); !strings.Contains(daemonset.PromotionWarning(why), "has not passed its check") || !strings.Contains(why.Rollout.Command, "undo") {
+			t.Errorf("the warning is %q, and the command %q", daemonset.PromotionWarning(why), why.Rollout.Command)
 		}
 		_, err := f.door.Promote(false)
 		agenttest.MustSucceed(t, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // A program that waits must see the difference between an update that only a host which is off lacks, and an update in its soak time.
@@ -30,9 +31,9 @@ func TestAnUpdateWhileAHostIsOff(t *testing.T) {
 		off.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown, Reason: reasons.NodeDown}}
 		ds := DaemonSet{
 			DaemonSet: &appsv1.DaemonSet{Status: appsv1.DaemonSetStatus{DesiredNumberScheduled: 2, Conditions: c.conditions}},
-			Why: &daemonset.Why{
-				Rollout: daemonset.WhyRollout{State: reasons.Progressing},
-				Hosts: []daemonset.WhyHost{
+			Why: &whyinfo.Why{
+				Rollout: whyinfo.Rollout{State: reasons.Progressing},
+				Hosts: []whyinfo.Host{
 					{Host: "a", Placed: true, Current: true, State: reasons.Available, Reason: c.reason},
 					{Host: "b", Placed: true, State: reasons.Silent},
 				},

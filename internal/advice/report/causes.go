@@ -8,13 +8,14 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
 
 // This file recognizes two common mistakes whose fix is known: a wrong image name, and a missing ConfigMap or Secret.
 
 // wrongImages returns the wrong image names of a daemon set. why may be nil.
-func wrongImages(why *daemonset.Why) finding.Images {
+func wrongImages(why *whyinfo.Why) finding.Images {
 	if why == nil {
 		return finding.Images{}
 	}
@@ -33,12 +34,12 @@ func setImageCommand(ds *appsv1.DaemonSet, images finding.Images) string {
 }
 
 // markConsequences marks the problems of a daemon set that follow from a wrong image name or a missing object.
-func markConsequences(ds *appsv1.DaemonSet, why *daemonset.Why, problems []Problem) {
+func markConsequences(ds *appsv1.DaemonSet, why *whyinfo.Why, problems []Problem) {
 	images := wrongImages(why)
 	wrongImage := setImageCommand(ds, images) != "" && slices.ContainsFunc(problems, func(p Problem) bool { return p.Reason == reasons.RegistryRefused })
 	missing := slices.ContainsFunc(problems, func(p Problem) bool { return missingObject.MatchString(p.Message) })
 	// The wrong name is in the current revision, so it does not explain why a host cannot pull an older revision's image.
-	oldImageFails := why != nil && slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool {
+	oldImageFails := why != nil && slices.ContainsFunc(why.Hosts, func(h whyinfo.Host) bool {
 		return !h.Current && ReasonOf(h) == daemonset.CodeImagePullBackOff.String()
 	})
 	// A rollout that has halted stays visible: it needs a decision, whatever the cause.

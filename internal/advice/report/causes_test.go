@@ -12,10 +12,11 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // addWrongImage adds the finding that a door sends for an image that the registry does not have.
-func addWrongImage(why *daemonset.Why, image string) {
+func addWrongImage(why *whyinfo.Why, image string) {
 	found := finding.Images{NotFound: []string{image}}
 	for _, h := range why.Hosts {
 		if h.Message == "ErrImagePull" {
@@ -62,12 +63,12 @@ func TestOneCauseIsShownOnce(t *testing.T) {
 		if tt.lookup != "" {
 			ds.Status.Conditions = append(ds.Status.Conditions, appsv1.DaemonSetCondition{Type: daemonset.ConditionImages, Reason: reasons.RegistryRefused, Message: tt.lookup})
 		}
-		why := &daemonset.Why{ObjectMeta: ds.ObjectMeta}
+		why := &whyinfo.Why{ObjectMeta: ds.ObjectMeta}
 		if tt.blockedBy != "" {
-			why.Rollout = daemonset.WhyRollout{State: reasons.Blocked, Command: "unblock"}
+			why.Rollout = whyinfo.Rollout{State: reasons.Blocked, Command: "unblock"}
 		}
 		for _, message := range tt.messages {
-			why.Hosts = append(why.Hosts, daemonset.WhyHost{Pod: "p", State: reasons.NotReady, Reason: tt.reason, Message: message, Current: message != oldPod})
+			why.Hosts = append(why.Hosts, whyinfo.Host{Pod: "p", State: reasons.NotReady, Reason: tt.reason, Message: message, Current: message != oldPod})
 		}
 		if tt.lookup == notFound {
 			addWrongImage(why, "busybox:1.53")
@@ -95,11 +96,11 @@ func TestOneMistakeInAFileIsOneProblem(t *testing.T) {
 	} {
 		ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Status: appsv1.DaemonSetStatus{Conditions: conditions}}
 		ds.Spec.Template.Spec.Containers = []corev1.Container{{Name: "main", Image: "box:2"}}
-		why := &daemonset.Why{ObjectMeta: ds.ObjectMeta, Rollout: daemonset.WhyRollout{State: state, Message: "correct web.yaml", Files: "web.yaml"}}
+		why := &whyinfo.Why{ObjectMeta: ds.ObjectMeta, Rollout: whyinfo.Rollout{State: state, Message: "correct web.yaml", Files: "web.yaml"}}
 		if state == "RolledBack" {
 			ds.Annotations = map[string]string{"picket.io/update-failed": "hash"}
 		} else {
-			why.Hosts = []daemonset.WhyHost{{Pod: "p", State: reasons.Available, Reason: "Aside", Message: "ErrImagePull"}}
+			why.Hosts = []whyinfo.Host{{Pod: "p", State: reasons.Available, Reason: "Aside", Message: "ErrImagePull"}}
 			addWrongImage(why, "box:2")
 		}
 		shown := slices.DeleteFunc(Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}}).Problems, func(p Problem) bool { return p.Consequence })

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // maxCompared limits the hosts whose comparison is requested.
@@ -26,7 +26,7 @@ type Comparison struct {
 
 // FetchComparisons requests the comparisons of the hosts that soak or have an anomaly, the latter first. omitted counts further such hosts.
 // get requests a path of the API with the rights of the user.
-func FetchComparisons(ctx context.Context, why *daemonset.Why, get func(ctx context.Context, path string) ([]byte, error)) (list []Comparison, omitted int) {
+func FetchComparisons(ctx context.Context, why *whyinfo.Why, get func(ctx context.Context, path string) ([]byte, error)) (list []Comparison, omitted int) {
 	var others []Comparison
 	for _, h := range why.Hosts {
 		if h.Anomaly {
@@ -51,8 +51,8 @@ func FetchComparisons(ctx context.Context, why *daemonset.Why, get func(ctx cont
 }
 
 // IsHeldByAnomaly reports whether the anomaly of a new pod keeps its wave from ending.
-func IsHeldByAnomaly(why *daemonset.Why) bool {
-	return slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Reason == reasons.Anomaly })
+func IsHeldByAnomaly(why *whyinfo.Why) bool {
+	return slices.ContainsFunc(why.Hosts, func(h whyinfo.Host) bool { return h.Reason == reasons.Anomaly })
 }
 
 // DescribeComparisons returns the results of FetchComparisons as lines; "" if there are none.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -27,7 +28,7 @@ const (
 type Evidence interface {
 	Pods
 	// FailureLog is DescribeFailureLog.
-	FailureLog(ctx context.Context, why *daemonset.Why) string
+	FailureLog(ctx context.Context, why *whyinfo.Why) string
 }
 
 // Conclude adds what a program needs that waits for the fleet: the progress of each daemon set, whether waiting can still end a problem,
@@ -74,7 +75,7 @@ func isStillStarting(ds DaemonSet) bool {
 	if ds.Why == nil || ds.Why.Rollout.State != reasons.Progressing || ds.Why.Rollout.Available > 0 {
 		return false
 	}
-	return !slices.ContainsFunc(ds.Why.Hosts, func(h daemonset.WhyHost) bool { return HasFailedToStart(h, 0) })
+	return !slices.ContainsFunc(ds.Why.Hosts, func(h whyinfo.Host) bool { return HasFailedToStart(h, 0) })
 }
 
 // judge holds the arguments of one call of Conclude.
@@ -127,7 +128,7 @@ func (j judge) hasMissedFirstDeadline(ds DaemonSet) bool {
 	if !StartsWithoutTrial(ds.DaemonSet) || ds.Why.Rollout.Available > 0 {
 		return false
 	}
-	return slices.ContainsFunc(ds.Why.Hosts, func(h daemonset.WhyHost) bool {
+	return slices.ContainsFunc(ds.Why.Hosts, func(h whyinfo.Host) bool {
 		if h.Since == nil {
 			return false
 		}
@@ -138,7 +139,7 @@ func (j judge) hasMissedFirstDeadline(ds DaemonSet) bool {
 
 // examineCrash adds the log of a new pod that crashes. Where the hosts do not limit its restarts, it applies the limit of protection.
 func (j judge) examineCrash(ctx context.Context, ds DaemonSet, p *Problem) {
-	i := slices.IndexFunc(ds.Why.Hosts, func(h daemonset.WhyHost) bool { return h.Current && HasFailedToStart(h, 0) })
+	i := slices.IndexFunc(ds.Why.Hosts, func(h whyinfo.Host) bool { return h.Current && HasFailedToStart(h, 0) })
 	if i < 0 {
 		return
 	}
@@ -172,7 +173,7 @@ func unenforcedRestartLimit(ds DaemonSet) (limit int, applies bool) {
 		limit, _ = strconv.Atoi(protect.OfConfigMap(nil)[protect.MaxRestarts]) // a built-in number
 	}
 	hostsDecide := (isSet || protect.RollsBack(ds.Annotations)) && !StartsWithoutTrial(ds.DaemonSet)
-	works := slices.ContainsFunc(ds.Why.Hosts, func(h daemonset.WhyHost) bool {
+	works := slices.ContainsFunc(ds.Why.Hosts, func(h whyinfo.Host) bool {
 		return h.Current && h.State == reasons.Available && !HasProblem(h)
 	})
 	return limit, !hostsDecide && !works

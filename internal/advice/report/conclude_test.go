@@ -11,9 +11,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // crashedPod is the evidence of a fleet with one pod.
@@ -56,15 +56,15 @@ func TestWhenWaitingCannotHelp(t *testing.T) {
 		setOf := func(name, reason string) DaemonSet {
 			return DaemonSet{
 				DaemonSet: &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: name, Generation: 1, Annotations: c.annotations}},
-				Why: &daemonset.Why{
-					ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: c.findings}, Rollout: daemonset.WhyRollout{State: reasons.Progressing},
-					Hosts: []daemonset.WhyHost{{Host: "a", Pod: "p", Current: true, State: reasons.NotReady, Reason: reason, Since: &began}},
+				Why: &whyinfo.Why{
+					ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: c.findings}, Rollout: whyinfo.Rollout{State: reasons.Progressing},
+					Hosts: []whyinfo.Host{{Host: "a", Pod: "p", Current: true, State: reasons.NotReady, Reason: reason, Since: &began}},
 				},
 			}
 		}
 		sets := []DaemonSet{setOf("web", c.reason)}
 		if c.otherWorks {
-			sets[0].Why.Hosts = append(sets[0].Why.Hosts, daemonset.WhyHost{Host: "b", Current: true, State: reasons.Available})
+			sets[0].Why.Hosts = append(sets[0].Why.Hosts, whyinfo.Host{Host: "b", Current: true, State: reasons.Available})
 		}
 		if c.otherStarts {
 			sets = append(sets, setOf("database", "ContainerCreating"))
@@ -104,9 +104,9 @@ func TestProgressHasTheCauseOfAnError(t *testing.T) {
 		"Other": "; a: the range overlaps eth0", "Error": "; a: a container has failed", "CrashLoopBackOff": "; a: a container has failed", "ContainerCreating": "",
 	} {
 		meta := metav1.ObjectMeta{Namespace: "shop", Name: "web"}
-		sets := []DaemonSet{{DaemonSet: &appsv1.DaemonSet{ObjectMeta: meta}, Why: &daemonset.Why{
-			ObjectMeta: meta, Rollout: daemonset.WhyRollout{State: reasons.Progressing, Message: "counts"},
-			Hosts: []daemonset.WhyHost{{Host: "a", Pod: "p", Current: true, State: reasons.NotReady, Reason: reason, Message: "cannot set up the pod…"}},
+		sets := []DaemonSet{{DaemonSet: &appsv1.DaemonSet{ObjectMeta: meta}, Why: &whyinfo.Why{
+			ObjectMeta: meta, Rollout: whyinfo.Rollout{State: reasons.Progressing, Message: "counts"},
+			Hosts: []whyinfo.Host{{Host: "a", Pod: "p", Current: true, State: reasons.NotReady, Reason: reason, Message: "cannot set up the pod…"}},
 		}}}
 		pods := crashedPod{pod: &corev1.Pod{}}
 		s := Build(Input{DaemonSets: sets})

@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
@@ -39,7 +40,7 @@ func IsNote(state string) bool {
 }
 
 // addDaemonSet adds the line and the problems of a daemon set. why may be nil.
-func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *daemonset.Why) {
+func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *whyinfo.Why) {
 	line := DaemonSetLine{
 		Namespace: ds.Namespace, Name: ds.Name, Rollout: reasons.Complete,
 		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
@@ -119,7 +120,7 @@ func whyCommand(ds *appsv1.DaemonSet) string {
 
 // addWhy adds the problems of the pods. It adds the rollout itself if it is blocked or rolled back, or if it is progressing and no pod
 // explains that. Pods of unreachable hosts are omitted, because the hosts are reported.
-func (s *Status) addWhy(why *daemonset.Why) {
+func (s *Status) addWhy(why *whyinfo.Why) {
 	of := why.Namespace + "/" + why.Name
 	rollout := Problem{DaemonSet: of, Reason: why.Rollout.State, Message: why.Rollout.Message, Command: why.Rollout.Command}
 	if IsHeldByAnomaly(why) {
@@ -146,19 +147,19 @@ func (s *Status) addWhy(why *daemonset.Why) {
 }
 
 // awaitsOnlyUnreachable reports whether some hosts are unreachable, and all others have finished their update and its soak time.
-func awaitsOnlyUnreachable(hosts []daemonset.WhyHost) bool {
-	isSilent := func(h daemonset.WhyHost) bool { return h.State == reasons.Silent }
-	isBusy := func(h daemonset.WhyHost) bool {
+func awaitsOnlyUnreachable(hosts []whyinfo.Host) bool {
+	isSilent := func(h whyinfo.Host) bool { return h.State == reasons.Silent }
+	isBusy := func(h whyinfo.Host) bool {
 		isDone := h.Current && h.State == reasons.Available && h.Reason == ""
 		return h.Placed && !isSilent(h) && !isDone
 	}
 	return slices.ContainsFunc(hosts, isSilent) && !slices.ContainsFunc(hosts, isBusy)
 }
 
-func soakAhead(waves []daemonset.WhyWave) (seconds int64) {
+func soakAhead(waves []whyinfo.Wave) (seconds int64) {
 	for _, w := range waves {
 		switch {
-		case w.State == daemonset.WaveDone:
+		case w.State == whyinfo.WaveDone:
 		case w.Hold:
 			return seconds
 		default:
@@ -170,10 +171,10 @@ func soakAhead(waves []daemonset.WhyWave) (seconds int64) {
 
 // bestDetailsFirst moves the host with the best details to the front, because a problem shows the message of its first host. That is a host
 // whose message names a missing object, or else the responding plain host, which can read only its own pods.
-func (s *Status) bestDetailsFirst(hosts []daemonset.WhyHost) []daemonset.WhyHost {
-	i := slices.IndexFunc(hosts, func(h daemonset.WhyHost) bool { return HasProblem(h) && missingObject.MatchString(h.Message) })
+func (s *Status) bestDetailsFirst(hosts []whyinfo.Host) []whyinfo.Host {
+	i := slices.IndexFunc(hosts, func(h whyinfo.Host) bool { return HasProblem(h) && missingObject.MatchString(h.Message) })
 	if i < 0 && s.Doors != nil && s.Doors.PlainHost != "" {
-		i = slices.IndexFunc(hosts, func(h daemonset.WhyHost) bool { return HasProblem(h) && h.Host == s.Doors.PlainHost })
+		i = slices.IndexFunc(hosts, func(h whyinfo.Host) bool { return HasProblem(h) && h.Host == s.Doors.PlainHost })
 	}
 	if i <= 0 {
 		return hosts
@@ -182,7 +183,7 @@ func (s *Status) bestDetailsFirst(hosts []daemonset.WhyHost) []daemonset.WhyHost
 }
 
 // HasProblem reports whether a host's pod has a problem that is not just its turn in an update.
-func HasProblem(h daemonset.WhyHost) bool {
+func HasProblem(h whyinfo.Host) bool {
 	switch h.State {
 	case reasons.NotReady, reasons.Failed:
 		return true
@@ -193,12 +194,12 @@ func HasProblem(h daemonset.WhyHost) bool {
 }
 
 // IsPodFailing reports whether the problem of a host is that its pod does not become ready or is unstable.
-func IsPodFailing(h daemonset.WhyHost) bool {
+func IsPodFailing(h whyinfo.Host) bool {
 	return h.Pod != "" && (h.State == reasons.NotReady || h.State == reasons.Failed || h.Reason == reasons.Unstable)
 }
 
 // ReasonOf returns a reason that is equal for hosts with the same problem.
-func ReasonOf(h daemonset.WhyHost) string {
+func ReasonOf(h whyinfo.Host) string {
 	switch h.Reason {
 	case "":
 		return h.State
@@ -209,7 +210,7 @@ func ReasonOf(h daemonset.WhyHost) string {
 }
 
 // podCommand returns the command that solves a pod's problem, or shows its cause.
-func podCommand(why *daemonset.Why, h daemonset.WhyHost) string {
+func podCommand(why *whyinfo.Why, h whyinfo.Host) string {
 	switch create := createCommand(why.Namespace, h.Message); {
 	case create != "":
 		return create

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -73,7 +74,7 @@ const failureLogTimeout = 5 * time.Second
 // DescribeFailureLog returns further lines with the end of the failed pod's log, or with the reason why it cannot be read; "" if there is
 // no such log. For a wave that an anomaly holds, it returns the comparisons, which include the new pod's error lines.
 // get requests a path of the API with the rights of the user.
-func DescribeFailureLog(ctx context.Context, why *daemonset.Why, get func(ctx context.Context, path string) ([]byte, error)) string {
+func DescribeFailureLog(ctx context.Context, why *whyinfo.Why, get func(ctx context.Context, path string) ([]byte, error)) string {
 	f := why.Failure
 	if f == nil && IsHeldByAnomaly(why) {
 		return "\n" + DescribeComparisons(FetchComparisons(ctx, why, get))
@@ -89,7 +90,7 @@ func DescribeFailureLog(ctx context.Context, why *daemonset.Why, get func(ctx co
 }
 
 // FetchFailureLog requests the end of the failed pod's log from its host, and removes the colors. It is empty if no pod has failed.
-func FetchFailureLog(ctx context.Context, why *daemonset.Why, get func(ctx context.Context, path string) ([]byte, error)) ([]byte, error) {
+func FetchFailureLog(ctx context.Context, why *whyinfo.Why, get func(ctx context.Context, path string) ([]byte, error)) ([]byte, error) {
 	f := why.Failure
 	if f == nil || (f.Pod == "" && f.Reason != reasons.CheckFailed) {
 		return nil, nil

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // ManyHosts is the number of hosts above which a line for each host no longer fits on a screen.
@@ -11,7 +12,7 @@ const ManyHosts = 40
 
 // HostGroup holds the hosts that have the same state and reason for a daemon set.
 type HostGroup struct {
-	First daemonset.WhyHost // represents the group
+	First whyinfo.Host // represents the group
 	Names []string
 	// Overrides are the numbers of the hosts' overrides in ascending order; 0 stands for no override.
 	Overrides []int
@@ -31,7 +32,7 @@ func (g *HostGroup) OverrideText() string {
 }
 
 // GroupHosts groups hosts by state and reason. Groups with a problem come first, then the largest groups.
-func GroupHosts(hosts []daemonset.WhyHost) []*HostGroup {
+func GroupHosts(hosts []whyinfo.Host) []*HostGroup {
 	type key struct {
 		placed, current, labelsChanged bool
 		state, reason                  string

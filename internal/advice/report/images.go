@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -26,7 +27,7 @@ type ImageAtRisk struct {
 }
 
 // addImages adds the images at risk that belong to one of the daemon sets.
-func (s *Status) addImages(list []daemonset.FleetImage, sets []DaemonSet, nodes []corev1.Node) {
+func (s *Status) addImages(list []whyinfo.FleetImage, sets []DaemonSet, nodes []corev1.Node) {
 	for _, i := range list {
 		of := slices.IndexFunc(sets, func(ds DaemonSet) bool {
 			return daemonset.HasOneOfSeveral(ds.Status) && slices.Contains(i.DaemonSets, ds.Namespace+"/"+ds.Name)
@@ -45,7 +46,7 @@ func (s *Status) addImages(list []daemonset.FleetImage, sets []DaemonSet, nodes 
 
 // addTagLookup reports a failed tag lookup. The failure is a problem if it may be why the rollout is incomplete, which it always is with a
 // fallback image. Pods that run images that the registry has not confirmed get only a note. why may be nil.
-func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *DaemonSetLine) {
+func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *whyinfo.Why, line *DaemonSetLine) {
 	c, command := ConditionOf(ds, daemonset.ConditionImages), whyCommand(ds)
 	switch c.Reason {
 	case reasons.ImportedImage, reasons.LocalImages:
@@ -68,7 +69,7 @@ func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *daemonset.Why, line *Da
 
 // mayLackImages reports whether a rollout may be waiting for the registry. A fleet without a registry runs the images that its hosts have,
 // so an unreachable registry does not explain a container that has started. A refused tag may, because the image is not the intended one.
-func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why, lookup string) bool {
+func mayLackImages(ds *appsv1.DaemonSet, why *whyinfo.Why, lookup string) bool {
 	switch why.Rollout.State {
 	case reasons.WaitingForReboot, reasons.Complete: // why is newer than ds, so a host may be back by now
 		return false
@@ -79,7 +80,7 @@ func mayLackImages(ds *appsv1.DaemonSet, why *daemonset.Why, lookup string) bool
 			}
 		}
 	}
-	return slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool {
+	return slices.ContainsFunc(why.Hosts, func(h whyinfo.Host) bool {
 		hasOtherCause := slices.Contains([]string{reasons.CrashLoopBackOff, reasons.ReadinessProbe, reasons.Other, reasons.CreateContainerConfigError}, kindOf(h))
 		return HasProblem(h) && (!hasOtherCause || lookup == reasons.RegistryRefused)
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/overrides"
 )
 
@@ -71,12 +72,12 @@ func replaceCommand(ds *appsv1.DaemonSet, pods []string) string {
 }
 
 // HasOverrides reports whether a table of the hosts needs a column for OverrideText.
-func HasOverrides(hosts []daemonset.WhyHost) bool {
-	return slices.ContainsFunc(hosts, func(h daemonset.WhyHost) bool { return h.Override > 0 || h.LabelsChanged })
+func HasOverrides(hosts []whyinfo.Host) bool {
+	return slices.ContainsFunc(hosts, func(h whyinfo.Host) bool { return h.Override > 0 || h.LabelsChanged })
 }
 
 // OverrideText returns a host's override, such as "2 (role=db)" or "none, labels changed".
-func OverrideText(h daemonset.WhyHost) string {
+func OverrideText(h whyinfo.Host) string {
 	text := overrideNumber(h.Override)
 	if h.OverrideName != "" {
 		text += " (" + h.OverrideName + ")"
@@ -91,7 +92,7 @@ func overrideNumber(n int) string {
 	return strconv.Itoa(n)
 }
 
-func labelsRemark(h daemonset.WhyHost) string {
+func labelsRemark(h whyinfo.Host) string {
 	if h.LabelsChanged {
 		return ", labels changed"
 	}

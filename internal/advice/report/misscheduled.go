@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // Misscheduled lists the pods of a daemon set that keep running on hosts with a NoSchedule taint that it does not tolerate. They are not a
@@ -25,7 +26,7 @@ type Misscheduled struct {
 func HasMisscheduled(ds *appsv1.DaemonSet) bool { return ds.Status.NumberMisscheduled > 0 }
 
 // MisscheduledHosts returns the reachable hosts that keep a pod although the daemon set does not select them.
-func MisscheduledHosts(why *daemonset.Why) (hosts []daemonset.WhyHost) {
+func MisscheduledHosts(why *whyinfo.Why) (hosts []whyinfo.Host) {
 	mayBeGone := []string{reasons.Silent, reasons.Rebooting, reasons.Terminating}
 	for _, h := range why.Hosts {
 		isMisscheduled := h.Pod != "" && !h.Placed && !h.Guess
@@ -58,7 +59,7 @@ func (s *Status) addMisscheduled(ds DaemonSet) {
 	s.Misscheduled = append(s.Misscheduled, m)
 }
 
-func revisionOfPod(h daemonset.WhyHost) string {
+func revisionOfPod(h whyinfo.Host) string {
 	if h.Revision == 0 {
 		return "a revision that is no longer in the history"
 	}

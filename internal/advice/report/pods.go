@@ -14,6 +14,7 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // Pods reads pods and their logs through the API, with the rights of the user who gets the report. Logs reach a report only this way:
@@ -232,7 +233,7 @@ func (p *Problem) ApplyDiagnosis(d Diagnosis) {
 }
 
 // DiagnoseHosts replaces the messages of hosts whose pod fails with diagnoses. In a large fleet it requests one pod for each reason.
-func DiagnoseHosts(pods Pods, why *daemonset.Why) {
+func DiagnoseHosts(pods Pods, why *whyinfo.Why) {
 	left, known := MaxDiagnosed, map[string]bool{}
 	for i := range why.Hosts {
 		h := &why.Hosts[i]
@@ -250,6 +251,6 @@ func DiagnoseHosts(pods Pods, why *daemonset.Why) {
 }
 
 // HasDiagnosis reports whether a host's pod fails, or its next pod cannot be created.
-func HasDiagnosis(h daemonset.WhyHost) bool {
+func HasDiagnosis(h whyinfo.Host) bool {
 	return IsPodFailing(h) || h.Reason == daemonset.CodeAside.String()
 }

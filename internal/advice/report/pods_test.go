@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // logs serves the logs of containers by "name" and "name previous". Reading any other log is forbidden.
@@ -32,9 +33,9 @@ func (logs) Events(context.Context, string, string) (*corev1.EventList, error) {
 }
 
 func TestReasonOfAPodThatCannotBeCreated(t *testing.T) {
-	why := &daemonset.Why{}
+	why := &whyinfo.Why{}
 	for _, host := range []string{"a", "c"} {
-		why.Hosts = append(why.Hosts, daemonset.WhyHost{Host: host, Reason: daemonset.CodeAside.String(), Message: "ErrImagePull"})
+		why.Hosts = append(why.Hosts, whyinfo.Host{Host: host, Reason: daemonset.CodeAside.String(), Message: "ErrImagePull"})
 	}
 	var status Status
 	status.addWhy(why)

@@ -7,10 +7,11 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // Progress returns one line about a rollout, for a log. It has no countdown, so it changes only when the rollout does.
-func Progress(why *daemonset.Why) string {
+func Progress(why *whyinfo.Why) string {
 	r := why.Rollout
 	if r.State == reasons.Complete {
 		return countedProgress(DaemonSetLine{Namespace: why.Namespace, Name: why.Name, Desired: r.Desired, Updated: r.Updated, Available: r.Available})
@@ -20,7 +21,7 @@ func Progress(why *daemonset.Why) string {
 
 // describeErrors returns the causes of the pods' errors, to follow Progress. A failing container gets a fixed text, because its
 // diagnosis changes with each restart.
-func (s *Status) describeErrors(why *daemonset.Why, now time.Time) (text string) {
+func (s *Status) describeErrors(why *whyinfo.Why, now time.Time) (text string) {
 	for _, g := range GroupHosts(why.Hosts) {
 		if !HasError(g.First, now) {
 			continue
@@ -43,7 +44,7 @@ func (s *Status) describeErrors(why *daemonset.Why, now time.Time) (text string)
 }
 
 // NextCommand returns a line with the command of a rollout. The command of a failed update does not continue that update.
-func NextCommand(r daemonset.WhyRollout) string {
+func NextCommand(r whyinfo.Rollout) string {
 	switch r.State {
 	case reasons.NoHosts:
 		return "To check the hosts, run: " + r.Command

@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // hostWith returns a Node that is ready unless the conditions say otherwise.
@@ -106,7 +107,7 @@ func TestRebootDoesNotMakeAFailedLookupAProblem(t *testing.T) {
 		reasons.WaitingForReboot: "", reasons.Held: "", reasons.WaitingForWindow: "", reasons.Paused: "",
 		reasons.Progressing: "Progressing[] RegistryUnreachable[]",
 	} {
-		why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: state}}
+		why := &whyinfo.Why{Rollout: whyinfo.Rollout{State: state}}
 		if got := reasonsAndHosts(Build(Input{DaemonSets: []DaemonSet{{DaemonSet: ds, Why: why}}})); got != want {
 			t.Errorf("%s: got %q, want %q", state, got, want)
 		}

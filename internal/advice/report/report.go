@@ -10,9 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -24,7 +24,7 @@ type Input struct {
 	DaemonSets   []DaemonSet
 	Jobs         []batchv1.Job
 	Level        *fleetlevel.Status
-	ImagesAtRisk []daemonset.FleetImage
+	ImagesAtRisk []whyinfo.FleetImage
 	Prune        *prune.Result // of a dry run
 }
 
@@ -33,7 +33,7 @@ type DaemonSet struct {
 	*appsv1.DaemonSet
 	// Why is worth requesting only if the daemon set is unsettled, has no hosts, DependsOnLabels or HasMisscheduled. If it is nil, the
 	// daemon set is judged by its conditions.
-	Why *daemonset.Why
+	Why *whyinfo.Why
 	// ValidOverrides saves Build the call of ValidateOverrides, if the caller knows that it succeeds.
 	ValidOverrides bool
 }

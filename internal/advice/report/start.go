@@ -7,6 +7,7 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -18,7 +19,7 @@ func StartsWithoutTrial(ds *appsv1.DaemonSet) bool {
 
 // HasFailedToStart reports whether a pod has an error, or runs without becoming ready. It is false for a pod that may only be slow: one that
 // pulls its image or initializes, and one whose probes have had little time because the deadline is short.
-func HasFailedToStart(h daemonset.WhyHost, waited time.Duration) bool {
+func HasFailedToStart(h whyinfo.Host, waited time.Duration) bool {
 	switch h.Reason {
 	case daemonset.CodeContainerCreating.String(), daemonset.CodePodInitializing.String():
 		return false

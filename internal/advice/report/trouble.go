@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // This file lets a command that waits show why pods do not work, and recognize a cause that it has shown before.
@@ -18,7 +19,7 @@ import (
 const probePatience = 10 * time.Second
 
 // HasError reports whether a host's pod, or its next pod, has an error, so that it is not only slow.
-func HasError(h daemonset.WhyHost, now time.Time) bool {
+func HasError(h whyinfo.Host, now time.Time) bool {
 	switch h.Reason {
 	case "":
 		return false
@@ -31,7 +32,7 @@ func HasError(h daemonset.WhyHost, now time.Time) bool {
 }
 
 // kindOf returns one value for all the reasons that a failing container passes through.
-func kindOf(h daemonset.WhyHost) string {
+func kindOf(h whyinfo.Host) string {
 	switch h.Reason {
 	case reasons.Error, reasons.Completed, reasons.OOMKilled, reasons.StartError, reasons.RunContainerError, reasons.Unstable:
 		return reasons.CrashLoopBackOff
@@ -48,8 +49,8 @@ type Trouble struct {
 }
 
 // DiagnoseTrouble returns the causes of the matching hosts that report a reason. It requests one pod for each group of hosts.
-func DiagnoseTrouble(pods Pods, why *daemonset.Why, match func(daemonset.WhyHost) bool) (list []Trouble) {
-	matching := slices.DeleteFunc(slices.Clone(why.Hosts), func(h daemonset.WhyHost) bool { return h.Reason == "" || !match(h) })
+func DiagnoseTrouble(pods Pods, why *whyinfo.Why, match func(whyinfo.Host) bool) (list []Trouble) {
+	matching := slices.DeleteFunc(slices.Clone(why.Hosts), func(h whyinfo.Host) bool { return h.Reason == "" || !match(h) })
 	groups := GroupHosts(matching)
 	for _, g := range groups[:min(len(groups), MaxDiagnosed)] {
 		h, hosts := g.First, daemonset.Named(g.Names)
@@ -73,7 +74,7 @@ func DiagnoseTrouble(pods Pods, why *daemonset.Why, match func(daemonset.WhyHost
 }
 
 // diagnoseFailingPod returns no Line if a container has exited, but runs again by the time that its pod is read.
-func diagnoseFailingPod(pods Pods, namespace string, h daemonset.WhyHost) Trouble {
+func diagnoseFailingPod(pods Pods, namespace string, h whyinfo.Host) Trouble {
 	t := Trouble{Line: h.Message, Kind: kindOf(h)}
 	ctx, cancel := context.WithTimeout(context.Background(), podReadTimeout)
 	defer cancel()

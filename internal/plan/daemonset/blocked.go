@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -110,7 +111,7 @@ func blockedCondition(ds *appsv1.DaemonSet, statuses []Status, course WaveProgre
 		{reasons.HostBehind, "waiting for hosts that are reachable but have not applied the change; check their picketd logs", isLate, false},
 		{reasons.WaveHeld, wave + "; to continue, run: " + promoteCommand(ds), nil, running && at.State == reasons.Held},
 		{reasons.CannotMakePod, "some hosts cannot create the new pod and keep their current pod", (*Status).cannotUpdate, false},
-		{reasons.WaveStuck, wave, nil, running && at.State == WaveStuck},
+		{reasons.WaveStuck, wave, nil, running && at.State == whyinfo.WaveStuck},
 		{reasons.CheckNotPassed, wave, nil, running && course.isCheckBlocking(at)},
 		{reasons.Paused, "the update is paused; to continue, run picket rollout resume", func(s *Status) bool { return !running && s.Placed && !s.Updated }, false},
 		{reasons.WindowClosed, course.Window.Message, nil, !isOnDelete(ds) && course.awaitsWindow(statuses, at.State)},

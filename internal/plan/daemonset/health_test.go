@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -127,7 +128,7 @@ func TestWhyNamesADelayAndItsCommand(t *testing.T) {
 	} {
 		b := whyBuilder{ds: makeDS(), statuses: tc.statuses, course: WaveProgress{Stage: Stage{Waves: 2, Number: 1}}}
 		b.ds.Namespace = "default"
-		r := b.describeDelay(WhyRollout{State: reasons.Progressing})
+		r := b.describeDelay(whyinfo.Rollout{State: reasons.Progressing})
 		if command, _, _ := strings.Cut(r.Command, "  #"); r.State != tc.state || command != tc.command {
 			t.Errorf("%s: %+v", name, r)
 		}

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
@@ -16,49 +17,9 @@ import (
 // ConditionImages is True when all tags of a DaemonSet's current revision have a digest that needs no further lookup.
 const ConditionImages appsv1.DaemonSetConditionType = reasons.ImagesResolved
 
-// FleetImage is an image that pods of DaemonSets need, with the hosts that run it, as `picket image list` shows it.
-type FleetImage struct {
-	Reference string `json:"reference"` // as written in the templates
-	// Digest is the digest of the manifest or index. It is empty if each host follows its pull policy.
-	Digest     string   `json:"digest,omitempty"`
-	DaemonSets []string `json:"daemonSets"`         // namespace/name
-	Running    []string `json:"running,omitempty"`  // hosts whose pod has it
-	Lacking    []string `json:"lacking,omitempty"`  // hosts whose pod cannot pull this or another of its images
-	Prepared   []string `json:"prepared,omitempty"` // hosts that have it, and run no container with it
-	// Received lists the download sources by host, if they were requested.
-	Received []ReceivedImage `json:"received,omitempty"`
-	// Registry is why the image cannot be pulled from a registry. It is set only for images at risk.
-	Registry string `json:"registry,omitempty"`
-}
-
-// ReceivedImage is how many bytes of an image a host received from other hosts and from registries.
-type ReceivedImage struct {
-	Host           string `json:"host"`
-	FromHosts      int64  `json:"fromHosts"`
-	FromRegistries int64  `json:"fromRegistries"`
-}
-
-// matchesImage reports whether i is the image with the reference and digest that a host reports.
-func (i FleetImage) matchesImage(reference, digest string) bool {
-	if i.Digest == digest {
-		return true
-	}
-	// An image without a digest is identified by its reference.
-	hasReference := i.Reference == reference || i.Reference+":latest" == reference
-	return i.Digest == "" && hasReference
-}
-
-// Pinned returns the reference with the digest.
-func (i FleetImage) Pinned() string {
-	if i.Digest == "" || strings.Contains(i.Reference, "@") {
-		return i.Reference
-	}
-	return i.Reference + "@" + i.Digest
-}
-
 // ImagesOf returns the images of a DaemonSet's current revision, and of earlier revisions that hosts still run. digests maps revision and
 // reference to the digest. An image that several overrides use has several entries, see MergeImages.
-func ImagesOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, digests map[string]map[string]string, statuses []Status) (list []FleetImage) {
+func ImagesOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, digests map[string]map[string]string, statuses []Status) (list []whyinfo.FleetImage) {
 	for i, r := range history {
 		template, err := Template(r)
 		if err != nil {
@@ -72,7 +33,7 @@ func ImagesOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, digest
 			}
 			for _, ref := range podspec.ImageReferences(cmp.Or(overrides.Spec(template, n), &corev1.PodSpec{})) {
 				_, digest, _ := strings.Cut(ref, "@")
-				list = append(list, FleetImage{
+				list = append(list, whyinfo.FleetImage{
 					Reference: ref, Digest: cmp.Or(digest, digests[hash][ref]), DaemonSets: []string{ds.Namespace + "/" + ds.Name},
 					Running: slices.Clone(running[n]), Lacking: slices.Clone(lacking[n]),
 				})
@@ -99,11 +60,11 @@ func hostsByOverride(revision string, statuses []Status) (running, lacking map[i
 }
 
 // MergeImages joins the entries of equal images, and sorts them.
-func MergeImages(list []FleetImage) []FleetImage {
-	slices.SortStableFunc(list, func(a, b FleetImage) int {
+func MergeImages(list []whyinfo.FleetImage) []whyinfo.FleetImage {
+	slices.SortStableFunc(list, func(a, b whyinfo.FleetImage) int {
 		return cmp.Or(cmp.Compare(a.Reference, b.Reference), cmp.Compare(a.Digest, b.Digest))
 	})
-	merged := []FleetImage{}
+	merged := []whyinfo.FleetImage{}
 	for _, i := range list {
 		n := len(merged)
 		if n > 0 && merged[n-1].Reference == i.Reference && merged[n-1].Digest == i.Digest {
@@ -124,7 +85,7 @@ func HasOneOfSeveral(s appsv1.DaemonSetStatus) bool {
 }
 
 // AddPrepared merges the images that hosts have already pulled, each with its digest, into the list.
-func AddPrepared(list, prepared []FleetImage) []FleetImage {
+func AddPrepared(list, prepared []whyinfo.FleetImage) []whyinfo.FleetImage {
 	hosts := map[string][]string{} // by digest and reference
 	for _, p := range prepared {
 		if len(p.Prepared) > 0 {
@@ -137,13 +98,13 @@ func AddPrepared(list, prepared []FleetImage) []FleetImage {
 		found := false
 		for n := range list {
 			i := &list[n]
-			if i.matchesImage(reference, digest) {
+			if i.Matches(reference, digest) {
 				found = true
 				i.Prepared = append(i.Prepared, hosts[key]...)
 			}
 		}
 		if !found {
-			list = append(list, FleetImage{Reference: reference, Digest: digest, DaemonSets: []string{}, Prepared: hosts[key]})
+			list = append(list, whyinfo.FleetImage{Reference: reference, Digest: digest, DaemonSets: []string{}, Prepared: hosts[key]})
 		}
 	}
 	for n := range list {
@@ -158,15 +119,15 @@ func AddPrepared(list, prepared []FleetImage) []FleetImage {
 }
 
 // AddReceived adds the download sources in received to the matching images of the list.
-func AddReceived(list, received []FleetImage) {
+func AddReceived(list, received []whyinfo.FleetImage) {
 	for n := range list {
 		i := &list[n]
 		for _, r := range received {
-			if i.matchesImage(r.Reference, r.Digest) {
+			if i.Matches(r.Reference, r.Digest) {
 				i.Received = append(i.Received, r.Received...)
 			}
 		}
-		slices.SortFunc(i.Received, func(a, b ReceivedImage) int { return cmp.Compare(a.Host, b.Host) })
+		slices.SortFunc(i.Received, func(a, b whyinfo.ReceivedImage) int { return cmp.Compare(a.Host, b.Host) })
 	}
 }
 

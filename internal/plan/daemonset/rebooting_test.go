@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // Each case is judged twice: with the host b rebooting on purpose, and without the mark.
@@ -61,7 +62,7 @@ func TestRebootingHostIsNotUnstable(t *testing.T) {
 func TestWaveWaitsForItsRebootingCanary(t *testing.T) {
 	q, old, _ := webInTwoRevisions(t)
 	course := WaveProgress{Waves: []Wave{{Selector: "canary=true"}, {}}, Stage: Stage{Waves: 2, Number: 1}}
-	for marked, want := range map[bool]string{true: WaveOpen, false: WaveStuck} {
+	for marked, want := range map[bool]string{true: whyinfo.WaveOpen, false: whyinfo.WaveStuck} {
 		canary := whyWord("a", old, false, gone, unheard, func(w *Status) { w.HostRebooting = marked })
 		if _, at := Sum(q.ds, []Status{canary, whyWord("b", old, false, says(CodeWave, "2/2"))}, Rest{Course: course}); at.State != want {
 			t.Errorf("marked %t: the wave is %s, want %s", marked, at.State, want)

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -430,7 +431,7 @@ func TestAWaveIsNotStuckBeforeTheStatusesArrive(t *testing.T) {
 		"has sent no status": {Unheard: true, Silent: "unreachable"},
 		"has a broken pod":   {Generation: 1, Placed: true, HasPod: true, Aside: true, Revision: revA, Code: CodeErrImagePull},
 	} {
-		for recent, want := range map[bool]string{true: WaveOpen, false: WaveStuck} {
+		for recent, want := range map[bool]string{true: whyinfo.WaveOpen, false: whyinfo.WaveStuck} {
 			course := WaveProgress{Waves: WavesOf(ds), Stage: Stage{Waves: 2, Number: 1}, Recent: recent}
 			if _, at := Sum(ds, []Status{door, canary}, Rest{Course: course}); at.State != want {
 				t.Errorf("the canary %s, recent %t: the wave is %s, want %s", name, recent, at.State, want)

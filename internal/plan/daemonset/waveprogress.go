@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
@@ -75,15 +76,6 @@ func (c WaveProgress) Refusal(all, pending bool) string {
 	return ""
 }
 
-// These are the states of a wave, besides reasons.Soaking (its pods have to stay available for some time) and reasons.Held (its hosts are
-// updated, and it waits for a promotion).
-const (
-	WaveWaiting = "Waiting" // it has not begun
-	WaveOpen    = "Open"    // its hosts are updating
-	WaveStuck   = "Stuck"   // it does not end by itself, because no host has tried the new revision, or cannot begin
-	WaveDone    = "Done"
-)
-
 // Position is the current wave of an update and its state. It is zero if no host has an older revision or is a canary, while the last wave is open, and if
 // the last wave is next and only unreachable hosts are left.
 type Position struct {
@@ -138,11 +130,11 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 	case !pending && len(unreachable) == 0:
 		return Position{}
 	case c.Stage.Failed:
-		p.State, p.WaitsFor = WaveStuck, nil
+		p.State, p.WaitsFor = whyinfo.WaveStuck, nil
 	case !open:
-		p.State = WaveWaiting
+		p.State = whyinfo.WaveWaiting
 	case len(p.WaitsFor) > 0:
-		p.State = WaveOpen
+		p.State = whyinfo.WaveOpen
 	case !p.Until.IsZero():
 		p.State = reasons.Soaking
 	case c.Untried, wave == 1 && !tried:
@@ -150,7 +142,7 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 	case c.Waves[wave-1].Hold:
 		p.State = reasons.Held
 	default:
-		p.State = WaveOpen // a door is about to end it
+		p.State = whyinfo.WaveOpen // a door is about to end it
 	}
 	return p
 }
@@ -174,7 +166,7 @@ func (c WaveProgress) judgesCanary(ds *appsv1.DaemonSet, statuses []Status) bool
 // untriedWave returns the state of an open wave in which no host has tried the new revision. A host that began to reboot before the update
 // may belong to the wave, and may still try it. So may a host whose status has not arrived, or whose unavailable pod hides its wave.
 func (c WaveProgress) untriedWave(ds *appsv1.DaemonSet, statuses []Status) (state string, waitsFor []string) {
-	state = WaveStuck
+	state = whyinfo.WaveStuck
 	for i := range statuses {
 		s := &statuses[i]
 		podHidesWave := s.isHeldByWave() && !s.Available && s.Silent == ""
@@ -182,7 +174,7 @@ func (c WaveProgress) untriedWave(ds *appsv1.DaemonSet, statuses []Status) (stat
 		mayStillReport := c.Recent && waveUnknown
 		rebootsBeforeUpdate := s.HostRebooting && isBehind(ds, s)
 		if rebootsBeforeUpdate || mayStillReport {
-			state = WaveOpen
+			state = whyinfo.WaveOpen
 			waitsFor = append(waitsFor, s.Node)
 		}
 	}
@@ -229,7 +221,7 @@ func (c WaveProgress) hasCheckResult() bool { return c.Check != nil && !c.Check.
 
 // awaitsCheck reports whether only its check keeps the open wave from ending.
 func (c WaveProgress) awaitsCheck(p Position) bool {
-	return c.Check != nil && p.State == WaveOpen && len(p.WaitsFor) == 0
+	return c.Check != nil && p.State == whyinfo.WaveOpen && len(p.WaitsFor) == 0
 }
 
 // isCheckBlocking reports whether this door knows that the check keeps the open wave from ending.
@@ -249,15 +241,15 @@ func (c WaveProgress) describeWave(p Position) string {
 		return title + " has failed its check"
 	case c.awaitsCheck(p):
 		return title + " ends when its check passes on a door"
-	case p.State == WaveWaiting && len(p.WaitsFor) > 0:
+	case p.State == whyinfo.WaveWaiting && len(p.WaitsFor) > 0:
 		return title + " begins when " + hostsHave(p.WaitsFor) + " acknowledged it"
-	case p.State == WaveWaiting:
+	case p.State == whyinfo.WaveWaiting:
 		return title + " is about to begin"
 	case p.State == reasons.Soaking:
 		return title + " ends at " + formatTime(p.Until) + " if its pods stay available"
 	case p.State == reasons.Held:
 		return title + " is updated and awaits promotion"
-	case p.State == WaveStuck:
+	case p.State == whyinfo.WaveStuck:
 		return "no host in " + title + " has run the new revision"
 	case len(p.WaitsFor) > 0:
 		return title + " is in progress, waiting for " + Named(p.WaitsFor)

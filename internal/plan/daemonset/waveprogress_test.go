@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -130,7 +131,7 @@ func TestWhyInWaves(t *testing.T) {
 }
 
 // shortWaves has the state of each wave, and how many of its hosts are updated.
-func shortWaves(waves []WhyWave) string {
+func shortWaves(waves []whyinfo.Wave) string {
 	var texts []string
 	for _, w := range waves {
 		text := fmt.Sprintf("%s %d/%d", w.State, w.Updated, w.Hosts)
@@ -155,7 +156,7 @@ func TestSumOfAHeldWave(t *testing.T) {
 	} {
 		rest.Done = done
 		sum, at := Sum(ds, []Status{waits}, rest)
-		if state := map[int32]string{0: WaveStuck, 1: reasons.Held}[done]; at.Wave != 1 || at.State != state {
+		if state := map[int32]string{0: whyinfo.WaveStuck, 1: reasons.Held}[done]; at.Wave != 1 || at.State != state {
 			t.Errorf("%d are done: the update is at %+v, want wave 1, %s", done, at, state)
 		}
 		for _, c := range sum.Conditions {

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -151,47 +152,47 @@ func TestWhyOfAHost(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		word Status
-		want WhyHost
+		want whyinfo.Host
 	}{
-		{"available", whyWord("a", current, true, since), WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Available", Since: &metav1.Time{Time: noon}}},
+		{"available", whyWord("a", current, true, since), whyinfo.Host{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Available", Since: &metav1.Time{Time: noon}}},
 		{
 			"its turn has not come", whyWord("a", old, false, says(CodeBefore, "b")),
-			WhyHost{Placed: true, Pod: pod, Revision: 1, RevisionHash: old, State: "Available", Reason: "Before", Message: "waiting for b"},
+			whyinfo.Host{Placed: true, Pod: pod, Revision: 1, RevisionHash: old, State: "Available", Reason: "Before", Message: "waiting for b"},
 		},
-		{"a revision that is not in the history", whyWord("a", "lost", false), WhyHost{Placed: true, Pod: pod, RevisionHash: "lost", State: "Available"}},
-		{"minReadySeconds", whyWord("a", current, true, func(w *Status) { w.Available = false }), WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Ready"}},
+		{"a revision that is not in the history", whyWord("a", "lost", false), whyinfo.Host{Placed: true, Pod: pod, RevisionHash: "lost", State: "Available"}},
+		{"minReadySeconds", whyWord("a", current, true, func(w *Status) { w.Available = false }), whyinfo.Host{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Ready"}},
 		{
 			"crash loop", whyWord("a", current, true, no(says(CodeCrashLoopBackOff, ""))),
-			WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "NotReady", Reason: "CrashLoopBackOff", Message: "CrashLoopBackOff"},
+			whyinfo.Host{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "NotReady", Reason: "CrashLoopBackOff", Message: "CrashLoopBackOff"},
 		},
-		{"turn", whyWord("a", old, false, updating), WhyHost{Placed: true, Pod: pod, Revision: 1, RevisionHash: old, State: "Updating"}},
+		{"turn", whyWord("a", old, false, updating), whyinfo.Host{Placed: true, Pod: pod, Revision: 1, RevisionHash: old, State: "Updating"}},
 		{
 			"its new pod starts", whyWord("a", current, true, updating, says(CodeContainerCreating, "")),
-			WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Updating", Reason: "ContainerCreating", Message: "ContainerCreating"},
+			whyinfo.Host{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Updating", Reason: "ContainerCreating", Message: "ContainerCreating"},
 		},
 		{
 			"its new pod crashes", whyWord("a", current, true, updating, says(CodeCrashLoopBackOff, "")),
-			WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "NotReady", Reason: "CrashLoopBackOff", Message: "CrashLoopBackOff"},
+			whyinfo.Host{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "NotReady", Reason: "CrashLoopBackOff", Message: "CrashLoopBackOff"},
 		},
 		{
 			"its new pod runs again", whyWord("a", current, true, updating, says(CodeNotReady, ""), func(w *Status) { w.Restarts = 2 }),
-			WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "NotReady", Reason: "NotReady", Message: "2 restarts"},
+			whyinfo.Host{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "NotReady", Reason: "NotReady", Message: "2 restarts"},
 		},
 		{
 			"its old pod had crashed", whyWord("a", old, false, updating, says(CodeTerminating, ""), func(w *Status) { w.Restarts, w.Terminating = 2, true }),
-			WhyHost{Placed: true, Pod: pod, Revision: 1, RevisionHash: old, State: "Updating", Reason: "Terminating", Message: "is terminating"},
+			whyinfo.Host{Placed: true, Pod: pod, Revision: 1, RevisionHash: old, State: "Updating", Reason: "Terminating", Message: "is terminating"},
 		},
-		{"stuck", whyWord("a", current, true, updating, func(w *Status) { w.Stuck = true }), WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Failed"}},
-		{"stops", whyWord("a", current, true, no(func(w *Status) { w.Terminating = true })), WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Terminating"}},
-		{"no pod", Status{Node: "a", Generation: 2, Placed: true, Code: CodeNoPod}, WhyHost{Placed: true, State: "NoPod", Reason: "NoPod", Message: "no pod is running yet"}},
+		{"stuck", whyWord("a", current, true, updating, func(w *Status) { w.Stuck = true }), whyinfo.Host{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Failed"}},
+		{"stops", whyWord("a", current, true, no(func(w *Status) { w.Terminating = true })), whyinfo.Host{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, Current: true, State: "Terminating"}},
+		{"no pod", Status{Node: "a", Generation: 2, Placed: true, Code: CodeNoPod}, whyinfo.Host{Placed: true, State: "NoPod", Reason: "NoPod", Message: "no pod is running yet"}},
 		{
 			"lost", whyWord("a", old, false, gone, since, func(w *Status) { w.SilentSince = noon.Add(time.Hour) }),
-			WhyHost{Placed: true, Pod: pod, Revision: 1, RevisionHash: old, State: "Silent", Since: &metav1.Time{Time: noon.Add(time.Hour)}, Message: "no word from it since noon"},
+			whyinfo.Host{Placed: true, Pod: pod, Revision: 1, RevisionHash: old, State: "Silent", Since: &metav1.Time{Time: noon.Add(time.Hour)}, Message: "no word from it since noon"},
 		},
-		{"never spoke", Status{Node: "a", Unheard: true}, WhyHost{Placed: true, Guess: true, State: "NoPod", Message: "the host has not acknowledged the latest change yet"}},
+		{"never spoke", Status{Node: "a", Unheard: true}, whyinfo.Host{Placed: true, Guess: true, State: "NoPod", Message: "the host has not acknowledged the latest change yet"}},
 		{
 			"config changed under the same template", whyWord("a", current, false, says(CodeBefore, "b")),
-			WhyHost{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, State: "Available", Reason: "Before", Message: "waiting for b"},
+			whyinfo.Host{Placed: true, Pod: pod, Revision: 2, RevisionHash: current, State: "Available", Reason: "Before", Message: "waiting for b"},
 		},
 	} {
 		got := q.describeHost(tt.word, &corev1.Node{})
@@ -257,10 +258,10 @@ func TestWhyAHostIsChosen(t *testing.T) {
 }
 
 func TestOmitWell(t *testing.T) {
-	well := WhyHost{Host: "a", Placed: true, Current: true, State: reasons.Available}
-	old, elsewhere, warned := well, WhyHost{Host: "c"}, well
+	well := whyinfo.Host{Host: "a", Placed: true, Current: true, State: reasons.Available}
+	old, elsewhere, warned := well, whyinfo.Host{Host: "c"}, well
 	old.Host, old.Current, warned.Host, warned.Reason = "b", false, "d", CodeAside.String()
-	why := &Why{Hosts: []WhyHost{well, old, elsewhere, warned}}
+	why := &whyinfo.Why{Hosts: []whyinfo.Host{well, old, elsewhere, warned}}
 	why.OmitWell()
 	var left []string
 	for _, h := range why.Hosts {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -14,7 +15,7 @@ import (
 const manyChanges = 3
 
 // describeDelay completes the description of an update in waves that keeps waiting or beginning again, or that leaves old pods down.
-func (b whyBuilder) describeDelay(r WhyRollout) WhyRollout {
+func (b whyBuilder) describeDelay(r whyinfo.Rollout) whyinfo.Rollout {
 	isUnderway := r.State == reasons.Progressing || r.State == reasons.Blocked
 	if b.course.Stage.IsReleased() || !isUnderway {
 		return r

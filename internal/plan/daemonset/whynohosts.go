@@ -3,13 +3,15 @@ package daemonset
 import (
 	"slices"
 	"strings"
+
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // maxExclusions limits how many different causes the message of the state NoHosts has.
 const maxExclusions = 3
 
 // noHosts returns why no host runs a DaemonSet, and a command that shows the hosts' labels or taints.
-func (b whyBuilder) noHosts(hosts []WhyHost) (message, command string) {
+func (b whyBuilder) noHosts(hosts []whyinfo.Host) (message, command string) {
 	var causes, unreported []string
 	names := map[string][]string{}
 	command = "picket get nodes --show-labels"

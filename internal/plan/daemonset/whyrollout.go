@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -20,9 +21,9 @@ import (
 const maxHostsNamed = 3
 
 // describeRollout describes the progress of the rollout in one sentence, with a command that lets a blocked one continue.
-func (b whyBuilder) describeRollout() WhyRollout {
+func (b whyBuilder) describeRollout() whyinfo.Rollout {
 	s := b.ds.Status
-	r := WhyRollout{Desired: s.DesiredNumberScheduled, Updated: s.UpdatedNumberScheduled, Available: s.NumberAvailable}
+	r := whyinfo.Rollout{Desired: s.DesiredNumberScheduled, Updated: s.UpdatedNumberScheduled, Available: s.NumberAvailable}
 	r.RevisionHash, r.Revision = b.currentRevision()
 	r.Files = revisionmeta.FilesOfChange(b.ds, b.history)
 	counted := fmt.Sprintf("%d of %d pods are updated", r.Updated, r.Desired)
@@ -71,7 +72,7 @@ func (b whyBuilder) describeRollout() WhyRollout {
 }
 
 // describeFailure describes an update that was rolled back. r describes the rollout of the restored revision.
-func (b whyBuilder) describeFailure(r WhyRollout) WhyRollout {
+func (b whyBuilder) describeFailure(r whyinfo.Rollout) whyinfo.Rollout {
 	failed := "the update"
 	number := b.revisionNumber(b.ds.Annotations[revisionmeta.AnnotationFailed])
 	if number > 0 {

@@ -11,26 +11,10 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
-
-// WhyWave describes one wave of a rollout. WhyHost.Wave assigns the hosts to it.
-type WhyWave struct {
-	// Selector is as the user wrote it; "" for the last wave, which has all other hosts.
-	Selector string `json:"selector"`
-	State    string `json:"state"` // one of the Wave constants
-	// SoakSeconds is how long the wave's pods must have been available before it ends. With Hold it ends by `picket rollout promote`.
-	SoakSeconds int64 `json:"soakSeconds,omitempty"`
-	Hold        bool  `json:"hold,omitempty"`
-	// Hosts is the number of hosts on which the DaemonSet is placed, Updated how many of them run the current revision, Available how
-	// many of these are available.
-	Hosts     int32 `json:"hosts"`
-	Updated   int32 `json:"updated"`
-	Available int32 `json:"available"`
-	// Until is the earliest end of a wave that is soaking.
-	Until *metav1.Time `json:"until,omitempty"`
-}
 
 // wavePosition returns where the update in waves is.
 func (b whyBuilder) wavePosition() Position {
@@ -42,13 +26,13 @@ func (b whyBuilder) wavePosition() Position {
 }
 
 // addWaves sets why.Waves and the wave of each host.
-func (b whyBuilder) addWaves(why *Why) {
+func (b whyBuilder) addWaves(why *whyinfo.Why) {
 	if len(b.course.Waves) == 0 {
 		return
 	}
-	waves := make([]WhyWave, len(b.course.Waves))
+	waves := make([]whyinfo.Wave, len(b.course.Waves))
 	for i, w := range b.course.Waves {
-		waves[i] = WhyWave{Selector: w.Selector, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold}
+		waves[i] = whyinfo.Wave{Selector: w.Selector, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold}
 	}
 	for i := range why.Hosts {
 		h := &why.Hosts[i]
@@ -72,11 +56,11 @@ func (b whyBuilder) addWaves(why *Why) {
 				w.Until = &metav1.Time{Time: at.Until}
 			}
 		case number < at.Wave, at.Wave == 0 && w.Available == w.Hosts:
-			w.State = WaveDone
+			w.State = whyinfo.WaveDone
 		case at.Wave == 0:
-			w.State = WaveOpen
+			w.State = whyinfo.WaveOpen
 		default:
-			w.State = WaveWaiting
+			w.State = whyinfo.WaveWaiting
 		}
 	}
 	why.Waves = waves
@@ -101,7 +85,7 @@ func (b whyBuilder) describeStuckWave(position string) (why, command string) {
 }
 
 // waveOf returns the wave in which a host has its turn. A host that missed its own wave has its turn in the last wave.
-func (b whyBuilder) waveOf(h *WhyHost, node *corev1.Node) uint {
+func (b whyBuilder) waveOf(h *whyinfo.Host, node *corev1.Node) uint {
 	wave := WaveOf(b.course.Waves, labels.Set(node.Labels))
 	missedWave := b.course.Stage.HasEnded(wave) && !h.Current && h.State != reasons.Updating
 	losesPod := h.Reason == CodeRemoval.String()
@@ -113,15 +97,15 @@ func (b whyBuilder) waveOf(h *WhyHost, node *corev1.Node) uint {
 
 // PromotionWarning returns why the waves so far do not show that the revision works; "" if they do, or if there is nothing to promote.
 // The text changes only when a host moves from one kind of problem to another, so that a confirmation can refer to it.
-func (w *Why) PromotionWarning() string {
-	wave := slices.IndexFunc(w.Waves, func(wave WhyWave) bool { return wave.State != WaveDone }) + 1
+func PromotionWarning(w *whyinfo.Why) string {
+	wave := slices.IndexFunc(w.Waves, func(wave whyinfo.Wave) bool { return wave.State != whyinfo.WaveDone }) + 1
 	if wave == 0 || wave == len(w.Waves) {
 		return ""
 	}
 	state := w.Waves[wave-1].State
 	var unreachable, failing, unable, problems []string
 	for _, h := range w.Hosts {
-		isNext := h.Wave == wave && state == WaveWaiting
+		isNext := h.Wave == wave && state == whyinfo.WaveWaiting
 		switch {
 		case h.Wave == 0 || h.Wave > wave || isNext:
 			// The host is not placed, or its wave has not begun.
@@ -141,11 +125,11 @@ func (w *Why) PromotionWarning() string {
 	add("no pod is available on ", failing)
 	add("the new pod cannot be created on ", unable)
 	add("picket cannot reach ", unreachable)
-	if len(problems) == 0 && state != WaveWaiting && w.Waves[wave-1].Available == 0 {
+	if len(problems) == 0 && state != whyinfo.WaveWaiting && w.Waves[wave-1].Available == 0 {
 		problems = append(problems, fmt.Sprintf("no host in wave %d runs it", wave))
 	}
 	if w.Check != nil {
-		hasPassed := w.Check.Outcome == wavecheck.Passed && state != WaveStuck
+		hasPassed := w.Check.Outcome == wavecheck.Passed && state != whyinfo.WaveStuck
 		if !hasPassed {
 			problems = append(problems, fmt.Sprintf("wave %d has not passed its check", wave))
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -33,8 +34,8 @@ type Report struct {
 	Finished *metav1.Time `json:"finished,omitempty"`
 	Counts   Counts       `json:"counts"`
 	// Waves: Updated is the number of hosts with a result, Available of those that succeeded.
-	Waves []daemonset.WhyWave `json:"waves,omitempty"`
-	Hosts []Host              `json:"hosts"` // the hosts of the Job's scope, sorted
+	Waves []whyinfo.Wave `json:"waves,omitempty"`
+	Hosts []Host         `json:"hosts"` // the hosts of the Job's scope, sorted
 }
 
 // These are the states of a Job, besides Held, Blocked, Complete and Failed of package reasons.
@@ -199,20 +200,20 @@ func (f *fleet) soakEnd() (end time.Time) {
 	return end
 }
 
-func (f *fleet) reportWaves(r *Report) (waves []daemonset.WhyWave) {
+func (f *fleet) reportWaves(r *Report) (waves []whyinfo.Wave) {
 	stage := f.common.Stage
 	for i, w := range f.Waves {
-		wave := daemonset.WhyWave{Selector: w.Selector, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold, State: daemonset.WaveOpen}
+		wave := whyinfo.Wave{Selector: w.Selector, SoakSeconds: int64(w.Soak / time.Second), Hold: w.Hold, State: whyinfo.WaveOpen}
 		n := uint(i + 1)
 		switch {
 		case stage.HasEnded(n), r.State == reasons.Complete:
-			wave.State = daemonset.WaveDone
+			wave.State = whyinfo.WaveDone
 		case stage.OpenWave() != n, r.Reason == reasons.WindowClosed:
-			wave.State = daemonset.WaveWaiting
+			wave.State = whyinfo.WaveWaiting
 		case r.State == reasons.Held && w.Hold:
 			wave.State = reasons.Held
 		case r.State == reasons.Held, r.State == reasons.Failed:
-			wave.State = daemonset.WaveStuck
+			wave.State = whyinfo.WaveStuck
 		case f.isHeld() && !f.soakEnd().IsZero():
 			wave.State = reasons.Soaking
 			wave.Until = &metav1.Time{Time: f.soakEnd()}

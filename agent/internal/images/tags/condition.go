@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // ConditionImages shows users the digests of a revision's tags. It is not stored.
@@ -106,10 +107,10 @@ func (s revisionImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time)
 const waitsForRegistry = "the pods run a fallback image; they count as updated when the registry confirms that image"
 
 // Explain adds the images to the result of `picket why`.
-func (s revisionImages) Explain(why *daemonset.Why, statuses []daemonset.Status) {
+func (s revisionImages) Explain(why *whyinfo.Why, statuses []daemonset.Status) {
 	s.addFindings(why, statuses)
 	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
-		image := daemonset.WhyImage{Reference: ref}
+		image := whyinfo.Image{Reference: ref}
 		if objects.IsDigest(s.digests[ref]) {
 			image.Digest = s.digests[ref]
 		}
@@ -134,7 +135,7 @@ func (m *Manager) AddCondition(ds *appsv1.DaemonSet, revision string) {
 }
 
 // addFindings adds finding.Annotation if a registry does not have an image.
-func (s revisionImages) addFindings(why *daemonset.Why, statuses []daemonset.Status) {
+func (s revisionImages) addFindings(why *whyinfo.Why, statuses []daemonset.Status) {
 	var found finding.Images
 	for _, ref := range slices.Sorted(maps.Keys(s.digests)) {
 		if reason, _ := s.describeTag(ref); reason == reasons.RegistryRefused && isNotFound(s.failures[ref]) {

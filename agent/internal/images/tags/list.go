@@ -11,10 +11,11 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // ImagesOf returns the images of a DaemonSet's revisions, with the hosts that run them.
-func (m *Manager) ImagesOf(name types.NamespacedName, d *specs.Entry, revisions []*appsv1.ControllerRevision) []daemonset.FleetImage {
+func (m *Manager) ImagesOf(name types.NamespacedName, d *specs.Entry, revisions []*appsv1.ControllerRevision) []whyinfo.FleetImage {
 	if d.Object == nil || d.Job != nil || len(revisions) == 0 {
 		return nil
 	}
@@ -29,7 +30,7 @@ func (m *Manager) ImagesOf(name types.NamespacedName, d *specs.Entry, revisions 
 
 // SingleHostImages returns the images that only one host runs, although their DaemonSet should run them on several. It reads no statuses if
 // all DaemonSets are up to date.
-func (m *Manager) SingleHostImages() (sole []daemonset.FleetImage) {
+func (m *Manager) SingleHostImages() (sole []whyinfo.FleetImage) {
 	for name, d := range m.specs.Entries {
 		if d.Object == nil || !daemonset.HasOneOfSeveral(d.Object.Status) {
 			continue
@@ -40,22 +41,22 @@ func (m *Manager) SingleHostImages() (sole []daemonset.FleetImage) {
 			}
 		}
 	}
-	var all []daemonset.FleetImage // other revisions and DaemonSets may run them elsewhere
+	var all []whyinfo.FleetImage // other revisions and DaemonSets may run them elsewhere
 	for name, d := range m.specs.Entries {
 		all = append(all, m.ImagesOf(name, d, m.revisionsWith(name, d, sole))...)
 	}
-	return slices.DeleteFunc(daemonset.MergeImages(sole), func(i daemonset.FleetImage) bool {
-		return slices.ContainsFunc(all, func(o daemonset.FleetImage) bool {
+	return slices.DeleteFunc(daemonset.MergeImages(sole), func(i whyinfo.FleetImage) bool {
+		return slices.ContainsFunc(all, func(o whyinfo.FleetImage) bool {
 			return o.Digest == i.Digest && len(o.Running) > 0 && !slices.Equal(o.Running, i.Running)
 		})
 	})
 }
 
 // revisionsWith returns those revisions of a DaemonSet that have one of the images, by its digest.
-func (m *Manager) revisionsWith(name types.NamespacedName, d *specs.Entry, list []daemonset.FleetImage) (with []*appsv1.ControllerRevision) {
+func (m *Manager) revisionsWith(name types.NamespacedName, d *specs.Entry, list []whyinfo.FleetImage) (with []*appsv1.ControllerRevision) {
 	for _, r := range d.Revisions {
 		known := slices.Collect(maps.Values(m.Digests.Get(name).Of(daemonset.RevisionHash(r))))
-		if slices.ContainsFunc(list, func(i daemonset.FleetImage) bool {
+		if slices.ContainsFunc(list, func(i whyinfo.FleetImage) bool {
 			return slices.Contains(known, i.Digest) || bytes.Contains(r.Data.Raw, []byte(i.Digest))
 		}) {
 			with = append(with, r)

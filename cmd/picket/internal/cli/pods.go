@@ -12,11 +12,11 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // FetchDiagnosedWhy is FetchWhy with the full reasons of failing pods. Hosts send each other only the first few bytes of a reason.
-func FetchDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
+func FetchDiagnosedWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*whyinfo.Why, error) {
 	client, err := f.KubernetesClientSet()
 	if err != nil {
 		return nil, err

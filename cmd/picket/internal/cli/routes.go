@@ -22,11 +22,11 @@ import (
 	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/manifest/losses"
 	"github.com/picketd/picket/internal/pki"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
@@ -150,12 +150,12 @@ func RequestWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedNam
 }
 
 // FetchWhy returns the state of a DaemonSet on each host.
-func FetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*daemonset.Why, error) {
+func FetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*whyinfo.Why, error) {
 	return DecodeWhy(RequestWhy(ctx, f, name, false))
 }
 
 // FetchMisscheduled returns the hosts that keep a pod of a DaemonSet that no longer selects them. Most DaemonSets need no request.
-func FetchMisscheduled(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonSet) ([]daemonset.WhyHost, error) {
+func FetchMisscheduled(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonSet) ([]whyinfo.Host, error) {
 	if !report.HasMisscheduled(ds) {
 		return nil, nil
 	}
@@ -171,11 +171,11 @@ func FetchMisscheduled(ctx context.Context, f cmdutil.Factory, ds *appsv1.Daemon
 }
 
 // DecodeWhy decodes the result of RequestWhy.
-func DecodeWhy(answer []byte, err error) (*daemonset.Why, error) {
+func DecodeWhy(answer []byte, err error) (*whyinfo.Why, error) {
 	if err != nil {
 		return nil, err
 	}
-	var why daemonset.Why
+	var why whyinfo.Why
 	if err := json.Unmarshal(answer, &why); err != nil {
 		return nil, fmt.Errorf("cannot read the response of the host: %w", err)
 	}
@@ -183,12 +183,12 @@ func DecodeWhy(answer []byte, err error) (*daemonset.Why, error) {
 }
 
 // DescribeFailureLog is report.DescribeFailureLog with the user's connection.
-func DescribeFailureLog(ctx context.Context, f cmdutil.Factory, why *daemonset.Why) string {
+func DescribeFailureLog(ctx context.Context, f cmdutil.Factory, why *whyinfo.Why) string {
 	return report.DescribeFailureLog(ctx, why, pathGetter(f))
 }
 
 // FetchComparisons is report.FetchComparisons with the rights of the user.
-func FetchComparisons(ctx context.Context, f cmdutil.Factory, why *daemonset.Why) (list []report.Comparison, omitted int) {
+func FetchComparisons(ctx context.Context, f cmdutil.Factory, why *whyinfo.Why) (list []report.Comparison, omitted int) {
 	return report.FetchComparisons(ctx, why, pathGetter(f))
 }
 
@@ -325,7 +325,7 @@ func RequestImages(ctx context.Context, client rest.Interface, received bool) (a
 }
 
 // FetchImagesAtRisk returns the images that only one host has and no registry provides.
-func FetchImagesAtRisk(ctx context.Context, client rest.Interface) (list []daemonset.FleetImage, err error) {
+func FetchImagesAtRisk(ctx context.Context, client rest.Interface) (list []whyinfo.FleetImage, err error) {
 	err = decodeResponse(client.Get().AbsPath(route.Images).Param("atRisk", "true").Do(ctx), &list)
 	return list, err
 }

@@ -10,21 +10,22 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // HalfUpdated is a fleet of 5,000 hosts in the middle of an update: 300 pods crash, a rack is lost, and 200 hosts are not to run it.
-func HalfUpdated() *daemonset.Why {
+func HalfUpdated() *whyinfo.Why {
 	web := SetOf("shop", "web", 4800, 2500, 4200, "WaitingForAvailability")
 	why := WhyOf(web, reasons.Progressing, "2500 of 4800 pods are updated")
 	for i := range 5000 {
-		h := daemonset.WhyHost{Host: fmt.Sprintf("host-%04d", i), Placed: true, Pod: fmt.Sprintf("web-%04d", i), Revision: 2, RevisionHash: "5d4f", Current: true, State: reasons.Available}
+		h := whyinfo.Host{Host: fmt.Sprintf("host-%04d", i), Placed: true, Pod: fmt.Sprintf("web-%04d", i), Revision: 2, RevisionHash: "5d4f", Current: true, State: reasons.Available}
 		switch {
 		case i < 300:
 			h.State, h.Reason, h.Message = reasons.NotReady, "CrashLoopBackOff", "pod "+h.Pod+" crashes"
 		case i < 600:
 			h.State, h.Message = reasons.Silent, "no word from it since noon"
 		case i >= 4800:
-			h = daemonset.WhyHost{Host: h.Host, State: reasons.NotPlaced, By: "taint dedicated=gpu:NoSchedule is not tolerated"}
+			h = whyinfo.Host{Host: h.Host, State: reasons.NotPlaced, By: "taint dedicated=gpu:NoSchedule is not tolerated"}
 		case i >= 2800:
 			h.Revision, h.RevisionHash, h.Current, h.Reason, h.Message = 1, "6b8c", false, "Before", fmt.Sprintf("waiting for host-%04d", i-1)
 		}
@@ -55,8 +56,8 @@ func SetOf(namespace, name string, desired, updated, available int32, progress s
 }
 
 // WhyOf returns the state of a DaemonSet's rollout on the given hosts.
-func WhyOf(ds *appsv1.DaemonSet, state, message string, hosts ...daemonset.WhyHost) *daemonset.Why {
-	return &daemonset.Why{ObjectMeta: ds.ObjectMeta, Hosts: hosts, Rollout: daemonset.WhyRollout{
+func WhyOf(ds *appsv1.DaemonSet, state, message string, hosts ...whyinfo.Host) *whyinfo.Why {
+	return &whyinfo.Why{ObjectMeta: ds.ObjectMeta, Hosts: hosts, Rollout: whyinfo.Rollout{
 		State: state, Message: message, Command: "picket go on",
 		Desired: ds.Status.DesiredNumberScheduled, Updated: ds.Status.UpdatedNumberScheduled, Available: ds.Status.NumberAvailable,
 	}}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // NewImageCommand returns the commands for images, which Kubernetes leaves to each host.
@@ -133,7 +134,7 @@ func newImageList(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 			if output.OutputFlagSpecified() && !wide {
 				return cli.PrintAs(output, map[string]any{"apiVersion": "picket.io/v1", "kind": "ImageList", "items": answer}, streams.Out)
 			}
-			var list []daemonset.FleetImage
+			var list []whyinfo.FleetImage
 			if err := json.Unmarshal(answer, &list); err != nil {
 				return fmt.Errorf("cannot read the response of the host: %w", err)
 			}
@@ -144,7 +145,7 @@ func newImageList(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.
 	return cmd
 }
 
-func printImageList(list []daemonset.FleetImage, wide bool, out io.Writer) error {
+func printImageList(list []whyinfo.FleetImage, wide bool, out io.Writer) error {
 	head := "IMAGE\tDIGEST\tDAEMON SETS\tRUNNING\tPREPARED\tLACKING"
 	if wide {
 		head += "\tFROM HOSTS\tFROM REGISTRIES"
@@ -161,7 +162,7 @@ func printImageList(list []daemonset.FleetImage, wide bool, out io.Writer) error
 }
 
 // receivedCells sums what hosts got from each other and from registries.
-func receivedCells(received []daemonset.ReceivedImage) []string {
+func receivedCells(received []whyinfo.ReceivedImage) []string {
 	if len(received) == 0 { // not known
 		return []string{cli.OrNone(""), cli.OrNone("")}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/spec/window"
 )
@@ -68,7 +69,7 @@ func (p *rebootPlan) addHalted(all []appsv1.DaemonSet) {
 }
 
 // addMisscheduled adds the pods of a DaemonSet that a reboot would end for good. A host refuses to reboot while such a pod is available.
-func (p *rebootPlan) addMisscheduled(ds *appsv1.DaemonSet, hosts []daemonset.WhyHost) {
+func (p *rebootPlan) addMisscheduled(ds *appsv1.DaemonSet, hosts []whyinfo.Host) {
 	for _, m := range hosts {
 		i, isSelected := p.indexOf(m.Host)
 		if !isSelected || m.State != reasons.Available {

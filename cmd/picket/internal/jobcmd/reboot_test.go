@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -95,7 +96,7 @@ func TestRebootPlanHasThePodsThatATaintWouldEnd(t *testing.T) {
 	} {
 		selected, all := rebootNodes(c.nodes)
 		plan := newRebootPlan(selected, all, job.Options{Reboot: c.when, Parallelism: 1}, "")
-		plan.addMisscheduled(ds, []daemonset.WhyHost{{Host: "b", Pod: "web-b", State: c.state, By: "taint full:NoSchedule is not tolerated"}})
+		plan.addMisscheduled(ds, []whyinfo.Host{{Host: "b", Pod: "web-b", State: c.state, By: "taint full:NoSchedule is not tolerated"}})
 		var out strings.Builder
 		if err := plan.print(&out); err != nil || !strings.Contains(out.String(), c.want) || (plan.obstacle() != nil) != c.refuses {
 			t.Errorf("%+v: %v, %v\n%s", c, err, plan.obstacle(), &out)

@@ -34,6 +34,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -259,7 +260,7 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 
 // rolloutDetails returns further lines: one for each cause that the wait has not shown yet, or the next command if no host runs the daemon
 // set or an anomaly holds it.
-func rolloutDetails(pods report.Pods, why *daemonset.Why, s *shown) (lines string) {
+func rolloutDetails(pods report.Pods, why *whyinfo.Why, s *shown) (lines string) {
 	awaitsDecision := why.Failure == nil && why.Rollout.Command != "" && report.IsHeldByAnomaly(why)
 	if why.Rollout.State == reasons.NoHosts || awaitsDecision {
 		return "\n    " + why.Rollout.Command

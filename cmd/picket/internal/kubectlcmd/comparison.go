@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // anomalyKey records in shown that the comparison with an anomaly that can hold was printed.
@@ -17,20 +17,20 @@ const anomalyKey = "comparison with an anomaly"
 type comparisonPrinter struct {
 	out   io.Writer
 	shown *shown
-	fetch func(*daemonset.Why) (list []report.Comparison, omitted int)
+	fetch func(*whyinfo.Why) (list []report.Comparison, omitted int)
 
-	soaking                 *daemonset.Why // the last state in which a host compared its pods
+	soaking                 *whyinfo.Why // the last state in which a host compared its pods
 	shownSoak, shownAnomaly bool
 }
 
-func (p *comparisonPrinter) print(why *daemonset.Why) {
+func (p *comparisonPrinter) print(why *whyinfo.Why) {
 	switch {
 	case p.shown.has(anomalyKey):
 	case report.IsHeldByAnomaly(why):
 		p.shown.add(anomalyKey)
 		p.show(why)
 	case p.shownAnomaly:
-	case slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Anomaly }):
+	case slices.ContainsFunc(why.Hosts, func(h whyinfo.Host) bool { return h.Anomaly }):
 		p.shownAnomaly = true
 		if slices.ContainsFunc(p.show(why), canHold) {
 			p.shown.add(anomalyKey)
@@ -45,12 +45,12 @@ func (p *comparisonPrinter) print(why *daemonset.Why) {
 }
 
 // hasSoakEnded reports whether a pod that was compared has passed its soak.
-func (p *comparisonPrinter) hasSoakEnded(why *daemonset.Why) bool {
+func (p *comparisonPrinter) hasSoakEnded(why *whyinfo.Why) bool {
 	if p.soaking == nil || why.Rollout.RevisionHash != p.soaking.Rollout.RevisionHash {
 		return false
 	}
 	before := p.soaking.Hosts[slices.IndexFunc(p.soaking.Hosts, isSoaking)]
-	i := slices.IndexFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Host == before.Host })
+	i := slices.IndexFunc(why.Hosts, func(h whyinfo.Host) bool { return h.Host == before.Host })
 	if i < 0 {
 		return true // a brief answer omits the hosts that are up to date
 	}
@@ -59,7 +59,7 @@ func (p *comparisonPrinter) hasSoakEnded(why *daemonset.Why) bool {
 }
 
 // show also lists the hosts whose soak was too short for a result, as not compared.
-func (p *comparisonPrinter) show(why *daemonset.Why) []report.Comparison {
+func (p *comparisonPrinter) show(why *whyinfo.Why) []report.Comparison {
 	list, omitted := p.fetch(why)
 	if len(list) > 0 {
 		fmt.Fprintln(p.out, report.DescribeComparisons(list, omitted))
@@ -69,4 +69,4 @@ func (p *comparisonPrinter) show(why *daemonset.Why) []report.Comparison {
 
 func canHold(c report.Comparison) bool { return len(c.HoldingFindings()) > 0 }
 
-func isSoaking(h daemonset.WhyHost) bool { return h.Compared && h.State == reasons.Available }
+func isSoaking(h whyinfo.Host) bool { return h.Compared && h.State == reasons.Available }

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/sys/chans"
 )
 
@@ -43,7 +44,7 @@ func AddRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 		}
 		v := &progressViewer{StatusViewer: viewer, out: cli.Escaping(errOut), factory: f, pods: cli.PodReader{Client: client}}
 		if cmdutil.GetFlagBool(cli.MustFind(root, "rollout", "status"), "watch") && printers.IsTerminal(errOut) {
-			v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+			v.fetchWhy = func(name types.NamespacedName) (*whyinfo.Why, error) {
 				return cli.FetchWhy(context.Background(), f, name)
 			}
 		}
@@ -54,7 +55,7 @@ func AddRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 // progressViewer implements rollout status, which calls it whenever the DaemonSet has changed.
 type progressViewer struct {
 	polymorphichelpers.StatusViewer
-	fetchWhy func(types.NamespacedName) (*daemonset.Why, error) // nil: the progress of hosts is not printed
+	fetchWhy func(types.NamespacedName) (*whyinfo.Why, error) // nil: the progress of hosts is not printed
 	out      io.Writer
 	factory  cmdutil.Factory
 	pods     report.Pods
@@ -80,7 +81,7 @@ func (v *progressViewer) logProgress() {
 		return
 	}
 	v.forLog = true
-	v.fetchWhy = func(name types.NamespacedName) (*daemonset.Why, error) {
+	v.fetchWhy = func(name types.NamespacedName) (*whyinfo.Why, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), cli.PingTimeout)
 		defer cancel()
 		return cli.DecodeWhy(cli.RequestWhy(ctx, v.factory, name, true))
@@ -199,7 +200,7 @@ func (v *progressViewer) refreshLoop(name types.NamespacedName) {
 	defer close(v.done)
 	p := progressPrinter{out: v.out, printed: map[string]string{}, shown: &v.shown}
 	show := p.printChanges
-	comparisons := comparisonPrinter{out: v.out, shown: &v.shown, fetch: func(why *daemonset.Why) ([]report.Comparison, int) {
+	comparisons := comparisonPrinter{out: v.out, shown: &v.shown, fetch: func(why *whyinfo.Why) ([]report.Comparison, int) {
 		return cli.FetchComparisons(context.Background(), v.factory, why)
 	}}
 	if v.forLog {
@@ -230,7 +231,7 @@ func (v *progressViewer) refreshLoop(name types.NamespacedName) {
 }
 
 // printCauses prints the errors of the pods, and the lookups that hold the update back.
-func (v *progressViewer) printCauses(why *daemonset.Why) {
+func (v *progressViewer) printCauses(why *whyinfo.Why) {
 	for _, image := range why.Images {
 		blocks := image.Reason == reasons.RegistryRefused || image.Reason == reasons.FallbackImage
 		if !blocks {
@@ -241,7 +242,7 @@ func (v *progressViewer) printCauses(why *daemonset.Why) {
 			fmt.Fprintln(v.out, image.Message)
 		}
 	}
-	hasError := func(h daemonset.WhyHost) bool { return report.HasError(h, time.Now()) }
+	hasError := func(h whyinfo.Host) bool { return report.HasError(h, time.Now()) }
 	for _, line := range v.shown.newCauses(v.pods, why, hasError) {
 		fmt.Fprintln(v.out, line)
 	}
@@ -267,7 +268,7 @@ func (p *progressPrinter) printOnceFor(key, text string) {
 
 // printSummary prints one line if the rollout has a new state. It prints nothing about a rollout that is complete from the start, or
 // about a rollback, which the error of the wait reports.
-func (p *progressPrinter) printSummary(why *daemonset.Why) {
+func (p *progressPrinter) printSummary(why *whyinfo.Why) {
 	state := why.Rollout.State
 	if state == reasons.RolledBack || (state == reasons.Complete && !p.began) {
 		return
@@ -278,12 +279,12 @@ func (p *progressPrinter) printSummary(why *daemonset.Why) {
 
 // printChanges prints a line for each host that was updated or has begun to wait since the last call. In a large fleet it prints one line
 // for all updated hosts, and one for each reason. Hosts that are up to date at the first call are only counted.
-func (p *progressPrinter) printChanges(why *daemonset.Why) {
+func (p *progressPrinter) printChanges(why *whyinfo.Why) {
 	if why.Rollout.State == reasons.RolledBack {
 		return // the hosts are up to date with the previous version
 	}
 	first, many := len(p.printed) == 0, len(why.Hosts) > report.ManyHosts
-	var before, updated, failed []daemonset.WhyHost
+	var before, updated, failed []whyinfo.Host
 	for _, h := range why.Hosts {
 		was, is := p.printed[h.Host], progressState(h)
 		p.printed[h.Host] = is
@@ -315,7 +316,7 @@ func (p *progressPrinter) printChanges(why *daemonset.Why) {
 	p.printRolloutState(why.Rollout, why.Waves)
 }
 
-func hostNames(hosts []daemonset.WhyHost) (names []string) {
+func hostNames(hosts []whyinfo.Host) (names []string) {
 	for _, h := range hosts {
 		names = append(names, h.Host)
 	}
@@ -325,7 +326,7 @@ func hostNames(hosts []daemonset.WhyHost) (names []string) {
 const upToDate = "up to date"
 
 // progressState returns the state of a host by which progressPrinter detects changes.
-func progressState(h daemonset.WhyHost) string {
+func progressState(h whyinfo.Host) string {
 	switch {
 	case report.HasProblem(h):
 		return report.ReasonOf(h)
@@ -336,8 +337,8 @@ func progressState(h daemonset.WhyHost) string {
 }
 
 // printRolloutState prints a message when the rollout is blocked or paused, or when a wave is soaking.
-func (p *progressPrinter) printRolloutState(r daemonset.WhyRollout, waves []daemonset.WhyWave) {
-	soaks := slices.ContainsFunc(waves, func(w daemonset.WhyWave) bool { return w.State == reasons.Soaking })
+func (p *progressPrinter) printRolloutState(r whyinfo.Rollout, waves []whyinfo.Wave) {
+	soaks := slices.ContainsFunc(waves, func(w whyinfo.Wave) bool { return w.State == reasons.Soaking })
 	waits := slices.Contains([]string{reasons.Blocked, reasons.Paused, reasons.Delayed}, r.State)
 	if !soaks && !waits {
 		return

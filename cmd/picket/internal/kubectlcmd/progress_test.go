@@ -12,37 +12,37 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // Every host is told of once when it gets there, and once for each trouble.
 func TestProgress(t *testing.T) {
 	var out strings.Builder
 	p := progressPrinter{out: &out, printed: map[string]string{}, shown: &shown{}}
-	old := func(name string) daemonset.WhyHost {
-		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-old-" + name, State: reasons.Available, Reason: "Before"}
+	old := func(name string) whyinfo.Host {
+		return whyinfo.Host{Host: name, Placed: true, Pod: "web-old-" + name, State: reasons.Available, Reason: "Before"}
 	}
-	current := func(name string) daemonset.WhyHost {
-		return daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: reasons.Available, Current: true}
+	current := func(name string) whyinfo.Host {
+		return whyinfo.Host{Host: name, Placed: true, Pod: "web-" + name, State: reasons.Available, Current: true}
 	}
-	slow := daemonset.WhyHost{Host: "c", Placed: true, Pod: "web-c", State: reasons.NotReady, Reason: "ContainerCreating", Message: "it is slow"}
-	elsewhere := daemonset.WhyHost{Host: "d", State: reasons.NotPlaced}
-	halted := daemonset.WhyRollout{State: reasons.Blocked, Message: "blocked", Command: "picket rollout undo ds/web", Desired: 3}
+	slow := whyinfo.Host{Host: "c", Placed: true, Pod: "web-c", State: reasons.NotReady, Reason: "ContainerCreating", Message: "it is slow"}
+	elsewhere := whyinfo.Host{Host: "d", State: reasons.NotPlaced}
+	halted := whyinfo.Rollout{State: reasons.Blocked, Message: "blocked", Command: "picket rollout undo ds/web", Desired: 3}
 	for _, look := range []struct {
-		rollout daemonset.WhyRollout
-		hosts   []daemonset.WhyHost
+		rollout whyinfo.Rollout
+		hosts   []whyinfo.Host
 		want    string
 	}{
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), old("b"), old("c"), elsewhere}, "web is up to date on 1 of 3 hosts\n"},
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), old("b"), old("c"), elsewhere}, ""},
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), old("c"), elsewhere}, "b: pod web-b is available, 2 of 3\n"},
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), slow, elsewhere}, "c: it is slow\n"},
-		{halted, []daemonset.WhyHost{current("a"), current("b"), slow, elsewhere}, "blocked\nSuggested command: picket rollout undo ds/web\n"},
-		{halted, []daemonset.WhyHost{current("a"), current("b"), slow, elsewhere}, ""},
-		{daemonset.WhyRollout{Desired: 3}, []daemonset.WhyHost{current("a"), current("b"), current("c"), elsewhere}, "c: pod web-c is available, 3 of 3\n"},
+		{whyinfo.Rollout{Desired: 3}, []whyinfo.Host{current("a"), old("b"), old("c"), elsewhere}, "web is up to date on 1 of 3 hosts\n"},
+		{whyinfo.Rollout{Desired: 3}, []whyinfo.Host{current("a"), old("b"), old("c"), elsewhere}, ""},
+		{whyinfo.Rollout{Desired: 3}, []whyinfo.Host{current("a"), current("b"), old("c"), elsewhere}, "b: pod web-b is available, 2 of 3\n"},
+		{whyinfo.Rollout{Desired: 3}, []whyinfo.Host{current("a"), current("b"), slow, elsewhere}, "c: it is slow\n"},
+		{halted, []whyinfo.Host{current("a"), current("b"), slow, elsewhere}, "blocked\nSuggested command: picket rollout undo ds/web\n"},
+		{halted, []whyinfo.Host{current("a"), current("b"), slow, elsewhere}, ""},
+		{whyinfo.Rollout{Desired: 3}, []whyinfo.Host{current("a"), current("b"), current("c"), elsewhere}, "c: pod web-c is available, 3 of 3\n"},
 	} {
-		why := &daemonset.Why{Rollout: look.rollout, Hosts: look.hosts}
+		why := &whyinfo.Why{Rollout: look.rollout, Hosts: look.hosts}
 		why.Name = "web"
 		out.Reset()
 		if p.printChanges(why); out.String() != look.want {
@@ -55,9 +55,9 @@ func TestProgress(t *testing.T) {
 func TestProgressOfAWave(t *testing.T) {
 	var out strings.Builder
 	p := progressPrinter{out: &out, printed: map[string]string{}, shown: &shown{}}
-	why := &daemonset.Why{Rollout: daemonset.WhyRollout{State: reasons.Progressing, Message: "wave 1 ends at noon"}}
-	for _, look := range []struct{ state, want string }{{daemonset.WaveOpen, ""}, {reasons.Soaking, "wave 1 ends at noon\n"}, {reasons.Soaking, ""}} {
-		why.Waves = []daemonset.WhyWave{{State: look.state}}
+	why := &whyinfo.Why{Rollout: whyinfo.Rollout{State: reasons.Progressing, Message: "wave 1 ends at noon"}}
+	for _, look := range []struct{ state, want string }{{whyinfo.WaveOpen, ""}, {reasons.Soaking, "wave 1 ends at noon\n"}, {reasons.Soaking, ""}} {
+		why.Waves = []whyinfo.Wave{{State: look.state}}
 		out.Reset()
 		if p.printChanges(why); out.String() != look.want {
 			t.Errorf("%s: %q", look.state, out.String())
@@ -74,16 +74,16 @@ func TestProgressBesideKubectl(t *testing.T) {
 	var out strings.Builder
 	var available atomic.Bool
 	looked := make(chan struct{}, 2)
-	v := &progressViewer{StatusViewer: viewer, out: &out, fetchWhy: func(name types.NamespacedName) (*daemonset.Why, error) {
+	v := &progressViewer{StatusViewer: viewer, out: &out, fetchWhy: func(name types.NamespacedName) (*whyinfo.Why, error) {
 		if name.String() != "default/web" {
 			t.Errorf("asked for %s", name)
 		}
-		host := daemonset.WhyHost{Host: "host-01", Pod: "web-x", Placed: true, State: reasons.Updating}
+		host := whyinfo.Host{Host: "host-01", Pod: "web-x", Placed: true, State: reasons.Updating}
 		if available.Load() {
 			host.State, host.Current = reasons.Available, true
 		}
 		looked <- struct{}{}
-		return &daemonset.Why{Rollout: daemonset.WhyRollout{Desired: 1}, Hosts: []daemonset.WhyHost{host}}, nil
+		return &whyinfo.Why{Rollout: whyinfo.Rollout{Desired: 1}, Hosts: []whyinfo.Host{host}}, nil
 	}}
 	status := func(updated int32) (string, bool) {
 		ds := clitest.SetOf("default", "web", 1, updated, updated, "")

@@ -24,6 +24,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/sys/chans"
@@ -175,18 +176,18 @@ func (p *promotion) fetchState(ctx context.Context) (waveState, error) {
 	if err != nil {
 		return waveState{}, err
 	}
-	state := waveState{warning: details(why.PromotionWarning(), "ds"), generation: why.Generation, inLastWave: inLastWave(why.Waves)}
+	state := waveState{warning: details(daemonset.PromotionWarning(why), "ds"), generation: why.Generation, inLastWave: inLastWave(why.Waves)}
 	state.disruptions = describeDisruptions(why)
 	if why.Check != nil {
-		stuck := slices.ContainsFunc(why.Waves, func(w daemonset.WhyWave) bool { return w.State == daemonset.WaveStuck })
+		stuck := slices.ContainsFunc(why.Waves, func(w whyinfo.Wave) bool { return w.State == whyinfo.WaveStuck })
 		state.unchecked, state.early = stuck || why.Check.Outcome != wavecheck.Passed, why.Check.Early && !stuck
 	}
 	return state, nil
 }
 
 // describeDisruptions lists the hosts of the current wave whose new pod was disrupted, with the count for picket.io/max-restarts.
-func describeDisruptions(why *daemonset.Why) string {
-	wave := 1 + slices.IndexFunc(why.Waves, func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
+func describeDisruptions(why *whyinfo.Why) string {
+	wave := 1 + slices.IndexFunc(why.Waves, func(w whyinfo.Wave) bool { return w.State != whyinfo.WaveDone })
 	failedRuns := map[string]int{}
 	for _, r := range cmp.Or(why.Check, &wavecheck.Round{}).Hosts {
 		failedRuns[r.Host] = r.FailedRuns
@@ -205,7 +206,7 @@ func describeDisruptions(why *daemonset.Why) string {
 func jobPromotionWarning(r *job.Report) string {
 	var hosts []string
 	for _, h := range r.Hosts {
-		started := h.Wave > 0 && h.Wave <= len(r.Waves) && r.Waves[h.Wave-1].State != daemonset.WaveWaiting
+		started := h.Wave > 0 && h.Wave <= len(r.Waves) && r.Waves[h.Wave-1].State != whyinfo.WaveWaiting
 		if started && (h.Unreachable || h.State.IsFailure()) {
 			hosts = append(hosts, h.Node)
 		}
@@ -238,6 +239,6 @@ func (p *promotion) promoteWave(ctx context.Context) (string, error) {
 }
 
 // inLastWave reports whether all waves but the last are done.
-func inLastWave(waves []daemonset.WhyWave) bool {
-	return len(waves) > 0 && !slices.ContainsFunc(waves[:len(waves)-1], func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
+func inLastWave(waves []whyinfo.Wave) bool {
+	return len(waves) > 0 && !slices.ContainsFunc(waves[:len(waves)-1], func(w whyinfo.Wave) bool { return w.State != whyinfo.WaveDone })
 }

@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // shown remembers what a wait has printed, so that it repeats nothing. It is safe for concurrent use.
@@ -22,7 +22,7 @@ func (s *shown) has(key string) bool {
 }
 
 // newCauses records why the matching hosts have no working pod, and returns a line for each cause that is new.
-func (s *shown) newCauses(pods report.Pods, why *daemonset.Why, match func(daemonset.WhyHost) bool) (lines []string) {
+func (s *shown) newCauses(pods report.Pods, why *whyinfo.Why, match func(whyinfo.Host) bool) (lines []string) {
 	for _, t := range report.DiagnoseTrouble(pods, why, match) {
 		isNewKind := s.add(t.Kind)
 		isNewDetail := s.add(t.Kind + t.Detail)

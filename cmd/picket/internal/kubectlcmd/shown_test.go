@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // onePod answers for a pod and its log, as the pod's own host does.
@@ -51,13 +51,13 @@ func TestWaitFindsACauseWithoutAChange(t *testing.T) {
 				var printed atomic.Int32
 				v := &progressViewer{forLog: true, pods: onePod{status: corev1.PodStatus{Phase: corev1.PodPending, Message: cause}}}
 				v.out = writerFunc(func(text string) { printed.Add(int32(strings.Count(text, cause))) })
-				v.fetchWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-					h := daemonset.WhyHost{Host: "a", Pod: "p", Placed: true, Current: true, State: reasons.NotReady, Reason: "ContainerCreating"}
+				v.fetchWhy = func(types.NamespacedName) (*whyinfo.Why, error) {
+					h := whyinfo.Host{Host: "a", Pod: "p", Placed: true, Current: true, State: reasons.NotReady, Reason: "ContainerCreating"}
 					if time.Now().After(known) {
 						h.Reason = "Other"
 					}
 					time.Sleep(latency)
-					return &daemonset.Why{Hosts: []daemonset.WhyHost{h}}, nil
+					return &whyinfo.Why{Hosts: []whyinfo.Host{h}}, nil
 				}
 				v.triggerRefresh(types.NamespacedName{}, false)
 				for _, pause := range []time.Duration{knownAfter + limit, 10 * time.Minute} {
@@ -94,8 +94,8 @@ func TestACrashLoopIsOneCause(t *testing.T) {
 	} {
 		c := corev1.ContainerStatus{Name: "main", RestartCount: int32(restarts), State: step.state, LastTerminationState: exit(2)}
 		pods := onePod{status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{c}}, log: step.log}
-		h := daemonset.WhyHost{Host: "a", Pod: "p", Current: true, State: reasons.NotReady, Reason: step.reason, Message: step.reason}
-		got := strings.Join(s.newCauses(pods, &daemonset.Why{Hosts: []daemonset.WhyHost{h}}, report.HasDiagnosis), "\n")
+		h := whyinfo.Host{Host: "a", Pod: "p", Current: true, State: reasons.NotReady, Reason: step.reason, Message: step.reason}
+		got := strings.Join(s.newCauses(pods, &whyinfo.Why{Hosts: []whyinfo.Host{h}}, report.HasDiagnosis), "\n")
 		if (got == "") != (step.want == "") || !strings.Contains(got, step.want) {
 			t.Errorf("step %d prints %q, want %q", restarts, got, step.want)
 		}

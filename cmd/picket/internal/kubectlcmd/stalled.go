@@ -23,9 +23,9 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/manifest"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/sys/chans"
 )
@@ -57,7 +57,7 @@ func awaitFailedStart(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonS
 		return err
 	}
 	deadline, began := protect.ProgressDeadline(ds.Annotations), time.Now()
-	fails := func(h daemonset.WhyHost) bool {
+	fails := func(h whyinfo.Host) bool {
 		return h.Current && h.Revision == 1 && report.HasFailedToStart(h, time.Since(began))
 	}
 	for chans.Sleep(ctx, deadline); ctx.Err() == nil; chans.Sleep(ctx, startCheckInterval) {
@@ -71,8 +71,8 @@ func awaitFailedStart(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonS
 }
 
 // adviseOnFailedStart blames the manifest unless the hosts could not set up the pods.
-func adviseOnFailedStart(why *daemonset.Why) string {
-	wasSetUp := func(h daemonset.WhyHost) bool {
+func adviseOnFailedStart(why *whyinfo.Why) string {
+	wasSetUp := func(h whyinfo.Host) bool {
 		return report.IsPodFailing(h) && h.Reason != reasons.Other
 	}
 	if slices.ContainsFunc(why.Hosts, wasSetUp) {

@@ -18,7 +18,7 @@ import (
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/manifest"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/spec/protect"
 )
@@ -89,7 +89,7 @@ type fleet struct {
 	// objects has all DaemonSets, the fleet's defaults, and the objects that the change touches.
 	objects map[manifest.Ref]manifest.Object
 	// misscheduled has the hosts that keep a pod of a DaemonSet in spite of a taint.
-	misscheduled map[manifest.Ref][]daemonset.WhyHost
+	misscheduled map[manifest.Ref][]whyinfo.Host
 	// prunable are the objects whose files were removed earlier.
 	prunable []prune.Object
 }
@@ -122,7 +122,7 @@ func fetchFleet(ctx context.Context, f cmdutil.Factory, c change) (*fleet, error
 }
 
 func (s *fleet) fetchMisscheduled(ctx context.Context, f cmdutil.Factory) error {
-	s.misscheduled = map[manifest.Ref][]daemonset.WhyHost{}
+	s.misscheduled = map[manifest.Ref][]whyinfo.Host{}
 	for ref, object := range s.objects {
 		ds, ok := object.(*appsv1.DaemonSet)
 		if !ok {

@@ -21,8 +21,8 @@ import (
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // startDoor serves a fleet that has applied a manifest. Host a has the label role=web from its configuration, and b has it from kubectl.
@@ -144,8 +144,8 @@ func TestAPlanKnowsThePodsOnTaintedHosts(t *testing.T) {
 		ds := door.Cache.List(resource, "", nil, nil)[0].(*appsv1.DaemonSet).DeepCopy()
 		ds.Status.NumberMisscheduled = 1
 		door.Cache.Set(resource, ds)
-		door.Backend.OnWhy = func(types.NamespacedName) (*daemonset.Why, error) {
-			return &daemonset.Why{Hosts: []daemonset.WhyHost{{Host: "c", Pod: "web-c", State: reasons.Available}}}, nil
+		door.Backend.OnWhy = func(types.NamespacedName) (*whyinfo.Why, error) {
+			return &whyinfo.Why{Hosts: []whyinfo.Host{{Host: "c", Pod: "web-c", State: reasons.Available}}}, nil
 		}
 		p, err := runPlan(t, door, "picket:admins", sent{
 			"before": []sent{{"content": []byte(web)}}, "after": []sent{{"content": []byte(c.after)}}, "hosts": json.RawMessage("[" + c.hosts + "]"),

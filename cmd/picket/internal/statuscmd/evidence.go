@@ -6,7 +6,7 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // evidence implements report.Evidence.
@@ -15,6 +15,6 @@ type evidence struct {
 	factory cmdutil.Factory
 }
 
-func (e evidence) FailureLog(ctx context.Context, why *daemonset.Why) string {
+func (e evidence) FailureLog(ctx context.Context, why *whyinfo.Why) string {
 	return cli.DescribeFailureLog(ctx, e.factory, why)
 }

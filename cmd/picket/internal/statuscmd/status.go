@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -90,7 +91,7 @@ const maxBriefHosts = 10_000
 
 // fetchImagesAtRisk returns the images at risk, or nil after an error. It skips the request unless a daemon set may have such images,
 // because the agent may wait several seconds for a registry and for other hosts.
-func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) (list []daemonset.FleetImage) {
+func fetchImagesAtRisk(ctx context.Context, f cmdutil.Factory, sets []appsv1.DaemonSet) (list []whyinfo.FleetImage) {
 	if !slices.ContainsFunc(sets, func(ds appsv1.DaemonSet) bool { return daemonset.HasOneOfSeveral(ds.Status) }) {
 		return nil
 	}

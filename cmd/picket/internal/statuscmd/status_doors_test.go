@@ -12,8 +12,8 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/pki"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 func TestStatusOfDoors(t *testing.T) {
@@ -55,12 +55,12 @@ func TestStatusOfDoors(t *testing.T) {
 
 func TestStatusOnAPlainHost(t *testing.T) {
 	var nodes []corev1.Node
-	var pods []daemonset.WhyHost
+	var pods []whyinfo.Host
 	for _, name := range []string{"a", "b", "c"} {
 		n := clitest.NodeOf(name, corev1.ConditionTrue, "PicketReady", "")
 		n.Annotations = map[string]string{pki.AnnotationDoor: strconv.FormatBool(name == "b")}
 		nodes = append(nodes, n)
-		pods = append(pods, daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: reasons.NotReady, Reason: "CrashLoopBackOff"})
+		pods = append(pods, whyinfo.Host{Host: name, Placed: true, Pod: "web-" + name, State: reasons.NotReady, Reason: "CrashLoopBackOff"})
 	}
 	web := clitest.SetOf("default", "web", 3, 3, 0, "WaitingForAvailability")
 	sets := []report.DaemonSet{{DaemonSet: web, Why: clitest.WhyOf(web, reasons.Progressing, "", pods...)}}

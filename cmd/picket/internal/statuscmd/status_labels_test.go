@@ -10,15 +10,15 @@ import (
 
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // relabeledHosts returns n available hosts, of which the first have changed labels. Every second host has an override.
-func relabeledHosts(n, changed int) []daemonset.WhyHost {
-	hosts := make([]daemonset.WhyHost, n)
+func relabeledHosts(n, changed int) []whyinfo.Host {
+	hosts := make([]whyinfo.Host, n)
 	for i := range hosts {
-		hosts[i] = daemonset.WhyHost{
+		hosts[i] = whyinfo.Host{
 			Host: fmt.Sprint("h", i), Pod: fmt.Sprint("p", i), Placed: true, Current: true, State: reasons.Available, LabelsChanged: i < changed,
 		}
 		if i%2 == 0 {
@@ -56,7 +56,7 @@ func TestWhyShowsOverrides(t *testing.T) {
 		report.ManyHosts + 1: {"REVISION OVERRIDE STATE", "40 yes <none> none, 1 Available", "1 yes <none> 1 (role=db), labels changed Available"},
 	} {
 		out := &strings.Builder{}
-		if err := printWhy(&daemonset.Why{Hosts: relabeledHosts(n, 1)}, false, time.Now(), out); err != nil {
+		if err := printWhy(&whyinfo.Why{Hosts: relabeledHosts(n, 1)}, false, time.Now(), out); err != nil {
 			t.Fatal(err)
 		}
 		for _, want := range lines {

@@ -14,20 +14,20 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/clitest"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/manifest"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // statusOf returns the health report of a fleet with one daemon set.
-func statusOf(nodes []corev1.Node, ds *appsv1.DaemonSet, why *daemonset.Why) *report.Status {
+func statusOf(nodes []corev1.Node, ds *appsv1.DaemonSet, why *whyinfo.Why) *report.Status {
 	return report.Build(report.Input{Nodes: nodes, DaemonSets: []report.DaemonSet{{DaemonSet: ds, Why: why}}})
 }
 
 // What counts as wrong, and in which words it is told.
 func TestStatusProblems(t *testing.T) {
-	host := func(name, state, reason string) daemonset.WhyHost {
-		h := daemonset.WhyHost{Host: name, Placed: true, State: state, Reason: reason, Message: "because of " + reason}
+	host := func(name, state, reason string) whyinfo.Host {
+		h := whyinfo.Host{Host: name, Placed: true, State: state, Reason: reason, Message: "because of " + reason}
 		if state != reasons.NoPod {
 			h.Pod = "web-" + name
 		}
@@ -36,7 +36,7 @@ func TestStatusProblems(t *testing.T) {
 	web := clitest.SetOf("shop", "web", 3, 3, 2, "WaitingForAvailability")
 	for _, tt := range []struct {
 		name string
-		why  *daemonset.Why
+		why  *whyinfo.Why
 		want string // daemon set, reason, hosts and command of each problem
 	}{
 		{"a crash", clitest.WhyOf(web, "Progressing", "", host("a", "Available", ""), host("b", "NotReady", "CrashLoopBackOff")), "CrashLoopBackOff [b] picket logs web-b -n shop --previous"},
@@ -45,7 +45,7 @@ func TestStatusProblems(t *testing.T) {
 			"ImagePullBackOff [a b] picket describe pod web-a -n shop",
 		},
 		{"no pod", clitest.WhyOf(web, "Progressing", "", host("a", "NoPod", "OthersHere")), "OthersHere [a] picket describe ds/web -n shop"},
-		{"not to be there", clitest.WhyOf(web, "Complete", "", daemonset.WhyHost{Host: "a", State: "NoPod", Guess: true}), ""},
+		{"not to be there", clitest.WhyOf(web, "Complete", "", whyinfo.Host{Host: "a", State: "NoPod", Guess: true}), ""},
 		{"an update goes on", clitest.WhyOf(web, "Progressing", "a is updating", host("a", "Updating", "Replacing"), host("b", "Available", "Before")), "Progressing [] picket go on"},
 		{"a silent host is told of by itself", clitest.WhyOf(web, "Progressing", "", host("a", "Silent", "")), ""},
 		{
@@ -217,11 +217,11 @@ func TestStatusOfAnUnreportedRelease(t *testing.T) {
 func TestStatusIsBounded(t *testing.T) {
 	const hosts = 5000
 	var nodes []corev1.Node
-	var words []daemonset.WhyHost
+	var words []whyinfo.Host
 	for i := range hosts {
 		name := fmt.Sprintf("host-%04d", i)
 		nodes = append(nodes, clitest.NodeOf(name, corev1.ConditionFalse, "ContainerdUnreachable", "containerd does not answer"))
-		words = append(words, daemonset.WhyHost{Host: name, Placed: true, Pod: "web-" + name, State: reasons.NotReady, Reason: fmt.Sprintf("Reason%d", i%40)})
+		words = append(words, whyinfo.Host{Host: name, Placed: true, Pod: "web-" + name, State: reasons.NotReady, Reason: fmt.Sprintf("Reason%d", i%40)})
 	}
 	web := clitest.SetOf("default", "web", hosts, hosts, 0, "WaitingForAvailability")
 	s := statusOf(nodes, web, clitest.WhyOf(web, reasons.Progressing, "", words...))
@@ -249,7 +249,7 @@ func TestStatusOfAnImageAtRisk(t *testing.T) {
 	for i := 1; i < len(nodes); i++ {
 		nodes[i].Labels = web.Spec.Template.Spec.NodeSelector
 	}
-	list := []daemonset.FleetImage{
+	list := []whyinfo.FleetImage{
 		{Reference: "app:2", Digest: "sha256:2", DaemonSets: []string{"default/web"}, Running: []string{"host-01"}, Registry: "connection refused"},
 		{Reference: "app:3", Digest: "sha256:3", DaemonSets: []string{"default/single"}, Running: []string{"host-02"}, Registry: "connection refused"},
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/advice/timing"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // printWhyNotes prints how long an update takes, when it will fail or why it has failed, and whether the DaemonSet runs earlier contents
 // of its ConfigMaps.
-func printWhyNotes(ctx context.Context, f cmdutil.Factory, why *daemonset.Why, out io.Writer) error {
+func printWhyNotes(ctx context.Context, f cmdutil.Factory, why *whyinfo.Why, out io.Writer) error {
 	client, err := f.KubernetesClientSet()
 	if err != nil {
 		return err

@@ -16,11 +16,12 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
 // printWhy prints the result as text: a line for each host, or if there are many and wide is not set, for each group of them.
-func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error {
+func printWhy(why *whyinfo.Why, wide bool, now time.Time, out io.Writer) error {
 	text := "daemonset.apps/" + why.Name + ": " + why.Rollout.Message + "\n"
 	if why.Rollout.Command != "" {
 		text += report.NextCommand(why.Rollout) + "\n"
@@ -66,17 +67,17 @@ func printWhy(why *daemonset.Why, wide bool, now time.Time, out io.Writer) error
 	return nil
 }
 
-func describeImage(i daemonset.WhyImage) string {
+func describeImage(i whyinfo.Image) string {
 	return "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "not pinned to a digest, so each host follows the container's imagePullPolicy") + "\n"
 }
 
 // lacksRegistry reports whether a lookup has failed as it always does in a fleet without a registry. That is rarely why a pod fails.
-func lacksRegistry(i daemonset.WhyImage) bool {
+func lacksRegistry(i whyinfo.Image) bool {
 	return slices.Contains([]string{reasons.ImportedImage, reasons.LocalImages, reasons.RegistryUnreachable}, i.Reason)
 }
 
 // printFailedLookups prints the images that printWhy has left out.
-func printFailedLookups(why *daemonset.Why, out io.Writer) {
+func printFailedLookups(why *whyinfo.Why, out io.Writer) {
 	text := ""
 	for _, i := range why.Images {
 		if lacksRegistry(i) {
@@ -100,21 +101,21 @@ func (c optionalColumn) cell(text string) string {
 }
 
 // printGuessNote explains the question mark of placedCell, if the table has one.
-func printGuessNote(why *daemonset.Why, out io.Writer) {
-	if slices.ContainsFunc(why.Hosts, func(h daemonset.WhyHost) bool { return h.Guess }) {
+func printGuessNote(why *whyinfo.Why, out io.Writer) {
+	if slices.ContainsFunc(why.Hosts, func(h whyinfo.Host) bool { return h.Guess }) {
 		fmt.Fprintln(out, "\n? marks an expected value: the host has not reported on the latest version of this DaemonSet yet.")
 	}
 }
 
 // stateCell returns the state of a host in the words of picket status. JSON keeps the released value.
-func stateCell(h daemonset.WhyHost) string {
+func stateCell(h whyinfo.Host) string {
 	if h.State == reasons.Silent {
 		return "Unreachable"
 	}
 	return h.State
 }
 
-func placedCell(h daemonset.WhyHost) string {
+func placedCell(h whyinfo.Host) string {
 	cell := "no"
 	if h.Placed {
 		cell = "yes"
@@ -125,7 +126,7 @@ func placedCell(h daemonset.WhyHost) string {
 	return cell
 }
 
-func revisionCell(h daemonset.WhyHost) string {
+func revisionCell(h whyinfo.Host) string {
 	cell := strconv.FormatInt(h.Revision, 10)
 	switch {
 	case h.RevisionHash == "":
@@ -147,7 +148,7 @@ func sinceCell(since *metav1.Time, now time.Time) string {
 }
 
 // printGroups prints a line for each group of hosts, and the command that prints one for each host.
-func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
+func printGroups(why *whyinfo.Why, now time.Time, out io.Writer) error {
 	override := optionalColumn(report.HasOverrides(why.Hosts))
 	rows := []string{"HOSTS\tSHOULD-RUN\tREVISION" + override.cell("OVERRIDE") + "\tSTATE\tSINCE\tNAMES\tWHY"}
 	groups := report.GroupHosts(why.Hosts)
@@ -174,7 +175,7 @@ func printGroups(why *daemonset.Why, now time.Time, out io.Writer) error {
 }
 
 // printWaves prints the waves of an update in progress.
-func printWaves(why *daemonset.Why, out io.Writer) error {
+func printWaves(why *whyinfo.Why, out io.Writer) error {
 	r := why.Rollout
 	restored := r.State == reasons.RolledBack && r.Updated == r.Desired // done waves would suggest that the failed revision has passed them
 	if len(why.Waves) == 0 || restored || r.State == reasons.Complete || r.State == reasons.NoHosts {
@@ -185,10 +186,10 @@ func printWaves(why *daemonset.Why, out io.Writer) error {
 
 // printWaveTable prints a line for each wave. If there are too many waves, it omits the completed and the last waves. columns are the
 // titles of Updated and Available, and command explains the object.
-func printWaveTable(waves []daemonset.WhyWave, columns, command string, out io.Writer) error {
+func printWaveTable(waves []whyinfo.Wave, columns, command string, out io.Writer) error {
 	first := 0
 	if len(waves) > maxProblems {
-		first = slices.IndexFunc(waves, func(w daemonset.WhyWave) bool { return w.State != daemonset.WaveDone })
+		first = slices.IndexFunc(waves, func(w whyinfo.Wave) bool { return w.State != whyinfo.WaveDone })
 		first = min(max(first, 0), len(waves)-maxProblems)
 	}
 	rows := []string{"WAVE\tSELECTOR\tHOSTS\t" + columns + "\tSTATE\tUNTIL"}
@@ -202,11 +203,11 @@ func printWaveTable(waves []daemonset.WhyWave, columns, command string, out io.W
 }
 
 // untilCell returns what ends a wave, as far as it is known.
-func untilCell(w daemonset.WhyWave) string {
+func untilCell(w whyinfo.Wave) string {
 	switch {
 	case w.Until != nil:
 		return w.Until.UTC().Format(time.RFC3339)
-	case w.Hold && w.State != daemonset.WaveDone:
+	case w.Hold && w.State != whyinfo.WaveDone:
 		return "promoted"
 	}
 	return cli.OrNone("")
