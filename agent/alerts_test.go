@@ -1,6 +1,6 @@
 //go:build realhost
 
-package agent
+package agent_test
 
 import (
 	"cmp"
@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
@@ -128,7 +128,7 @@ func TestNoAlertFiresForOrdinaryEvents(t *testing.T) {
 		keys := agenttest.ReadText(t, renewed.Config.Cluster.GossipKeys)
 		renewed.CertifyFor(agenttest.ShortLifetime)
 		f.Must(os.WriteFile(renewed.Config.Cluster.GossipKeys, []byte(keys), 0o600))
-		r.record(agenttest.ShortLifetime + wiring.RenewalInterval)
+		r.record(agenttest.ShortLifetime + agent.RenewalInterval)
 		if renewed.Leaf().Equal(renewed.Trust.Identity().Given()) {
 			t.Error("the certificate was not renewed")
 		}

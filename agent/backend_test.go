@@ -1,4 +1,4 @@
-package agent
+package agent_test
 
 import (
 	"context"
@@ -8,17 +8,17 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/manifest"
 )
 
 // A client that goes away leaves nothing behind that the loop and its handler both write (for the race detector).
 func TestClientGoesAway(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
-		b := &wiring.Backend{Loop: h.Loop}
+		b := &agent.Backend{Loop: h.Loop}
 		for range 100 {
 			ctx, cancel := context.WithCancel(t.Context())
 			go cancel()
@@ -36,7 +36,7 @@ func TestCallsAfterTheEnd(t *testing.T) {
 		h.Stop()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		b := &wiring.Backend{Loop: h.Loop}
+		b := &agent.Backend{Loop: h.Loop}
 		_, err := b.Write(ctx, cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Author: "tester"})
 		if !apierrors.IsServiceUnavailable(err) {
 			t.Errorf("%v", err)
@@ -57,7 +57,7 @@ func TestAWriteToAHostThatHasJustStarted(t *testing.T) {
 		next := last.Objects(agenttest.WebOf("busybox:4", ""))[0]
 		manifest.Default(next)
 		w := cache.Write{Resource: objects.ResourceDaemonSets, Namespace: "default", Name: "web", Object: next, ResourceVersion: last.DaemonSet("web").ResourceVersion}
-		b := &wiring.Backend{Loop: last.Loop}
+		b := &agent.Backend{Loop: last.Loop}
 		if _, err := b.Write(t.Context(), w); !apierrors.IsConflict(err) {
 			t.Errorf("who has seen what was there before is told %v", err)
 		}

@@ -1,6 +1,6 @@
 //go:build realhost
 
-package agent
+package agent_test
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package agent
+package agent_test
 
 import (
 	"encoding/json"
@@ -13,10 +13,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/wiring"
 )
 
 // targets is what a host answers Prometheus.
@@ -40,7 +40,7 @@ func TestPrometheusFindsEveryHost(t *testing.T) {
 			{"host-06", "10.0.0.6", "0.0.0.0:9747"},
 		} {
 			h := f.Prepare(c.name, true)
-			wiring.AddressOf(&h.Config).IP, h.Config.Metrics.Listen = c.address, c.listen
+			agent.AddressOf(&h.Config).IP, h.Config.Metrics.Listen = c.address, c.listen
 			h.Config.Node.Labels = map[string]string{corev1.LabelTopologyZone: "rack-" + c.name[len(c.name)-1:]}
 			f.Hosts = append(f.Hosts, h)
 			h.Boot()

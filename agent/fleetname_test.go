@@ -1,4 +1,4 @@
-package agent
+package agent_test
 
 import (
 	"strings"
@@ -7,10 +7,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
@@ -79,7 +79,7 @@ func TestFirstHostUsesTheCertifiedName(t *testing.T) {
 		h := addNamed(f, "host-01", "")
 		h.Kill()
 		h.Config.Cluster.Join = []string{h.Machine.Addr().String() + ":9745"}
-		if (wiring.FleetNamer{Config: &h.Config, Trust: h.Trust}).HasSeedIn(wiring.DefaultFleet) {
+		if (agent.FleetNamer{Config: &h.Config, Trust: h.Trust}).HasSeedIn(agent.DefaultFleet) {
 			t.Error("it takes its own answer for that of a fleet")
 		}
 		h.Boot()
@@ -89,7 +89,7 @@ func TestFirstHostUsesTheCertifiedName(t *testing.T) {
 
 // A fleet runs under another name than its certificates have. Nothing restarts, and a host with the same configuration joins.
 func TestFleetWithAnotherNameThanItsCertificates(t *testing.T) {
-	for runsAs, configured := range map[string]string{wiring.DefaultFleet: "", "other": "other"} {
+	for runsAs, configured := range map[string]string{agent.DefaultFleet: "", "other": "other"} {
 		withProdCertificates(t, true, func(t *testing.T, f *agenttest.Fleet) {
 			one, two := addNamed(f, "host-01", runsAs), addNamed(f, "host-02", runsAs)
 			f.Within(time.Minute, "all are ready", f.AllReady)
@@ -111,9 +111,9 @@ func TestFleetWithAnotherNameThanItsCertificates(t *testing.T) {
 func TestHostThatIsStuckInTheDefaultFleetJoins(t *testing.T) {
 	for _, configured := range []string{"prod", ""} {
 		withProdCertificates(t, true, func(t *testing.T, f *agenttest.Fleet) {
-			one, stuck := addNamed(f, "host-01", "prod"), addNamed(f, "host-02", wiring.DefaultFleet)
+			one, stuck := addNamed(f, "host-01", "prod"), addNamed(f, "host-02", agent.DefaultFleet)
 			stuck.Apply(agenttest.WebOf("busybox", ""))
-			if _, err := (&wiring.Backend{Loop: stuck.Loop}).Revoke(t.Context(), api.Revocation{User: "ana"}); err != nil {
+			if _, err := (&agent.Backend{Loop: stuck.Loop}).Revoke(t.Context(), api.Revocation{User: "ana"}); err != nil {
 				t.Fatal(err)
 			}
 			f.Within(time.Minute, "web runs", func() bool { return len(stuck.Running()) == 1 })
@@ -134,9 +134,9 @@ func TestHostThatIsStuckInTheDefaultFleetJoins(t *testing.T) {
 
 func TestFleetOfOneKeepsItsName(t *testing.T) {
 	withProdCertificates(t, true, func(_ *testing.T, f *agenttest.Fleet) {
-		restartNamed(addNamed(f, "host-01", wiring.DefaultFleet), "")
+		restartNamed(addNamed(f, "host-01", agent.DefaultFleet), "")
 		addNamed(f, "host-02", "")
-		isOneFleet(f, wiring.DefaultFleet)
+		isOneFleet(f, agent.DefaultFleet)
 	})
 }
 

@@ -1,4 +1,4 @@
-package agent
+package agent_test
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 )
 
 // asKubernetes returns what Prometheus has of a fleet when it asks this host for the exporters of a Kubernetes cluster.
@@ -34,7 +34,7 @@ func asKubernetes(h *agenttest.FleetHost) (series []string) {
 		}
 		address, _, _ := strings.Cut(target.Targets[0], ":")
 		i := slices.IndexFunc(h.Fleet.Hosts, func(other *agenttest.FleetHost) bool {
-			return cmp.Or(wiring.AddressOf(&other.Config).IP, "10.0.0.1") == address
+			return cmp.Or(agent.AddressOf(&other.Config).IP, "10.0.0.1") == address
 		})
 		if h.Fleet.Hosts[i].End == nil {
 			continue // it is down
@@ -59,7 +59,7 @@ func withScrapedFleet(t *testing.T, test func(t *testing.T, f *agenttest.Fleet))
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		for _, address := range []string{"10.0.0.2", "10.0.0.3"} {
 			h := f.Prepare("host-0"+address[len(address)-1:], true)
-			wiring.AddressOf(&h.Config).IP = address
+			agent.AddressOf(&h.Config).IP = address
 			f.Hosts = append(f.Hosts, h)
 			h.Boot()
 		}

@@ -1,4 +1,4 @@
-package agent
+package agent_test
 
 import (
 	"errors"
@@ -13,13 +13,13 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
@@ -29,7 +29,7 @@ func TestManifestBecomesAPod(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		p := h.OnlyPod()
-		if !wiring.PodReady(p) || p.Status.Phase != corev1.PodRunning || !strings.HasPrefix(p.Name, "web-") || p.Spec.NodeName != "host-01" {
+		if !agent.PodReady(p) || p.Status.Phase != corev1.PodRunning || !strings.HasPrefix(p.Name, "web-") || p.Spec.NodeName != "host-01" {
 			t.Errorf("pod %s: %+v", p.Name, p.Status)
 		}
 		s := h.DaemonSet("web").Status
@@ -42,7 +42,7 @@ func TestManifestBecomesAPod(t *testing.T) {
 		if pods, containers := h.Pods(), h.Fake.List(); len(pods) != 0 || len(containers) != 0 {
 			t.Errorf("left behind: pods %s, containers %v", agenttest.PodNames(pods), containers)
 		}
-		if entries, _ := os.ReadDir(wiring.DataDir(h.Config.DataDir).PodsDir()); len(entries) != 0 {
+		if entries, _ := os.ReadDir(agent.DataDir(h.Config.DataDir).PodsDir()); len(entries) != 0 {
 			t.Errorf("left behind in the pods' directory: %v", entries)
 		}
 		if len(h.Entries()) != 0 {
@@ -255,7 +255,7 @@ func TestMissingImage(t *testing.T) {
 		}
 		h.Fake.SetFail("image nothing", nil)
 		h.After(5 * time.Minute)
-		if !wiring.PodReady(h.OnlyPod()) {
+		if !agent.PodReady(h.OnlyPod()) {
 			t.Error("not tried again")
 		}
 	})
@@ -289,7 +289,7 @@ func TestNothingGrows(t *testing.T) {
 		if n := len(h.Fake.List()); n != 1 {
 			t.Errorf("%d containers", n)
 		}
-		if entries, _ := os.ReadDir(wiring.DataDir(h.Config.DataDir).PodsDir()); len(entries) != 2 {
+		if entries, _ := os.ReadDir(agent.DataDir(h.Config.DataDir).PodsDir()); len(entries) != 2 {
 			t.Errorf("%d entries in the pods' directory", len(entries))
 		}
 		if n := len(core.ListCached[cache.Object](h.Loop.Env, events.Resource)); n > events.EventsLimit {
@@ -315,7 +315,7 @@ func TestStrangeEvents(t *testing.T) {
 		h.Fake.Emit(runtime.Event{Kind: runtime.EventExit, ContainerID: podspec.LongContainerID(h.OnlyPod(), "web", 7), PodUID: string(h.OnlyPod().UID)})
 		h.Fake.Emit(runtime.Event{Kind: runtime.EventConnected})
 		h.After(time.Second)
-		if p := h.OnlyPod(); !wiring.PodReady(p) || p.Status.ContainerStatuses[0].RestartCount != 0 {
+		if p := h.OnlyPod(); !agent.PodReady(p) || p.Status.ContainerStatuses[0].RestartCount != 0 {
 			t.Errorf("%+v", p.Status)
 		}
 	})
@@ -325,12 +325,12 @@ func TestStrangeEvents(t *testing.T) {
 func TestFailedActionsAreTriedAgain(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		inTheWay := func() {
-			if err := errors.Join(os.Rename(wiring.DataDir(h.Config.DataDir).PodsDir(), wiring.DataDir(h.Config.DataDir).PodsDir()+".away"), os.WriteFile(wiring.DataDir(h.Config.DataDir).PodsDir(), nil, 0o600)); err != nil {
+			if err := errors.Join(os.Rename(agent.DataDir(h.Config.DataDir).PodsDir(), agent.DataDir(h.Config.DataDir).PodsDir()+".away"), os.WriteFile(agent.DataDir(h.Config.DataDir).PodsDir(), nil, 0o600)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		outOfTheWay := func() {
-			if err := errors.Join(os.Remove(wiring.DataDir(h.Config.DataDir).PodsDir()), os.Rename(wiring.DataDir(h.Config.DataDir).PodsDir()+".away", wiring.DataDir(h.Config.DataDir).PodsDir())); err != nil {
+			if err := errors.Join(os.Remove(agent.DataDir(h.Config.DataDir).PodsDir()), os.Rename(agent.DataDir(h.Config.DataDir).PodsDir()+".away", agent.DataDir(h.Config.DataDir).PodsDir())); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -1,4 +1,4 @@
-package agent
+package agent_test
 
 import (
 	"bufio"
@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
@@ -25,7 +25,7 @@ import (
 func TestPages(t *testing.T) {
 	cfg := agenttest.FleetConfig(t, "host-01")
 	cfg.Cluster.Bind, cfg.API.Listen, cfg.Metrics.Listen = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Dashboard = wiring.DashboardConfig{Listen: "127.0.0.1:0", Proxy: "sso"}
+	cfg.Dashboard = agent.DashboardConfig{Listen: "127.0.0.1:0", Proxy: "sso"}
 	now := time.Now()
 	authority, _, err := pki.InitFleet(t.TempDir(), "prod", fleetlevel.Known, now)
 	if err != nil {
@@ -39,7 +39,7 @@ func TestPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.FillIn("host-01", func(path string) bool { _, err := os.Stat(path); return err == nil })
-	a, err := wiring.NewOn(cfg, agenttest.WithAddress(agenttest.WithoutContainerd(), "127.0.0.1"))
+	a, err := agent.NewOn(cfg, agenttest.WithAddress(agenttest.WithoutContainerd(), "127.0.0.1"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,11 +121,11 @@ func TestPages(t *testing.T) {
 // An agent runs without a certificate for browsers. It warns once of each thing that is wrong with it, and uses a good one without a restart.
 func TestBadCertificateForBrowsers(t *testing.T) {
 	cfg, dir := agenttest.FleetConfig(t, "host-01"), t.TempDir()
-	cfg.Dashboard = wiring.DashboardConfig{Listen: "127.0.0.1:0", Certificate: filepath.Join(dir, "dashboard.crt"), Key: filepath.Join(dir, "dashboard.key")}
+	cfg.Dashboard = agent.DashboardConfig{Listen: "127.0.0.1:0", Certificate: filepath.Join(dir, "dashboard.crt"), Key: filepath.Join(dir, "dashboard.key")}
 	agenttest.Boots(t, cfg, "host-01")
 
 	own := &tls.Config{}
-	config := wiring.WithBrowserCertificate(cfg.Dashboard, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
+	config := agent.WithBrowserCertificate(cfg.Dashboard, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
 	browser := &tls.ClientHelloInfo{SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256}}
 	refuses := func(want string) {
 		t.Helper()
@@ -134,7 +134,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 				t.Errorf("%v, want %s", err, want)
 			}
 		}
-		if text := nodes.MessageOf(wiring.BrowserCertificateError(cfg.Dashboard)); !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
+		if text := nodes.MessageOf(agent.BrowserCertificateError(cfg.Dashboard)); !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
 			t.Errorf("the condition is %q", text)
 		}
 	}
@@ -159,7 +159,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if err := wiring.BrowserCertificateError(cfg.Dashboard); (err == nil) != valid {
+		if err := agent.BrowserCertificateError(cfg.Dashboard); (err == nil) != valid {
 			t.Errorf("the condition is %v", err)
 		}
 	}

@@ -1,4 +1,4 @@
-package agent
+package agent_test
 
 import (
 	"fmt"
@@ -12,10 +12,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/pki"
@@ -333,7 +333,7 @@ func TestLastingOverloadIsReported(t *testing.T) {
 	agenttest.WithFleet(t, 10, func(t *testing.T, f *agenttest.Fleet) {
 		await := func(want bool) {
 			t.Helper()
-			for began := time.Now(); strings.Contains(f.Hosts[0].HostProblems(), wiring.OverloadMessage) != want; time.Sleep(10 * time.Second) {
+			for began := time.Now(); strings.Contains(f.Hosts[0].HostProblems(), agent.OverloadMessage) != want; time.Sleep(10 * time.Second) {
 				if time.Since(began) > 20*time.Minute {
 					t.Fatalf("overload is reported: %t, want %t:%s", !want, want, f.Hosts[0].HostProblems())
 				}

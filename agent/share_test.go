@@ -1,4 +1,4 @@
-package agent
+package agent_test
 
 import (
 	"context"
@@ -23,11 +23,11 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
@@ -204,7 +204,7 @@ type figures struct {
 // newHostShare starts an agent with a number of DaemonSets. The other hosts have said nothing yet. The caller stops it.
 func newHostShare(t *testing.T, hosts, sets int, configure ...func(*hostShare)) *hostShare {
 	h := agenttest.NewHost(t)
-	s := &hostShare{Host: h, otherHosts: newOtherHosts(t, wiring.DefaultFleet, hosts-1), costs: map[string]time.Duration{}}
+	s := &hostShare{Host: h, otherHosts: newOtherHosts(t, agent.DefaultFleet, hosts-1), costs: map[string]time.Duration{}}
 	own, err := s.authority.IssueHost(pki.Host{Node: "host-01", Door: true}, time.Now())
 	s.must(err)
 	s.must(pki.HostKit{CA: s.authority.TrustedPEM(), Pair: own}.Write(h.Config.API.PKI, true))
@@ -230,16 +230,16 @@ func newHostShare(t *testing.T, hosts, sets int, configure ...func(*hostShare)) 
 // boot starts only the loop: the test measures it alone, and gossip would declare the generated hosts failed.
 func (s *hostShare) boot() {
 	cfg, log := s.Config, slog.New(slog.NewTextHandler(s.Host.T.Output(), &slog.HandlerOptions{Level: s.Level}))
-	s.must(os.MkdirAll(wiring.DataDir(cfg.DataDir).PodsDir(), 0o700))
-	trust, err := wiring.NewTrust(cfg, log)
+	s.must(os.MkdirAll(agent.DataDir(cfg.DataDir).PodsDir(), 0o700))
+	trust, err := agent.NewTrust(cfg, log)
 	s.must(err)
-	db, err := wiring.OpenStateFile(&cfg, trust)
+	db, err := agent.OpenStateFile(&cfg, trust)
 	s.must(err)
 	db.NoSync = true
-	f, err := wiring.OpenFleet(cfg, log, db, trust.Identity, time.Now)
+	f, err := agent.OpenFleet(cfg, log, db, trust.Identity, time.Now)
 	s.must(err)
 	f.Peers = cluster.NewPeers(cluster.PeersConfig{Identity: f.Identity, Roster: f.Roster, Address: func(string) (string, bool) { return "", false }})
-	s.Loop, err = wiring.NewLoop(cfg, log, db, s.Fake, f)
+	s.Loop, err = agent.NewLoop(cfg, log, db, s.Fake, f)
 	s.must(err)
 	s.Loop.LeastWork = s.LeastWork
 	ctx, cancel := context.WithCancel(context.Background())

@@ -1,4 +1,4 @@
-package agent
+package agent_test
 
 import (
 	"context"
@@ -18,10 +18,10 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/pki"
 )
 
@@ -57,7 +57,7 @@ basic_auth_users: {prometheus: %s}
 			Jobs: func() []*batchv1.Job { return nil }, Reboots: new(nodes.Reboots).All,
 		},
 	}
-	a := &wiring.Agent{Config: cfg, Log: log, MetricsListener: listener, MetricsServer: metrics.NewServer(empty, log)}
+	a := &agent.Agent{Config: cfg, Log: log, MetricsListener: listener, MetricsServer: metrics.NewServer(empty, log)}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- a.ServeMetrics(ctx) }()

@@ -21,7 +21,7 @@ const (
 )
 
 // dispatchRequest is the table of Replication's routes. Every host of the fleet may call them, but pathOrphans answers only doors,
-// and pathFetch omits what the caller may not read. The agent's other routes are in agent/internal/wiring/peerroutes.go.
+// and pathFetch omits what the caller may not read. The agent's other routes are in agent/peerroutes.go.
 func (r *Replication) dispatchRequest(from Signer, path string, body []byte) ([]byte, error) {
 	switch path {
 	case pathPush:

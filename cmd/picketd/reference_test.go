@@ -70,10 +70,10 @@ func readExample(t *testing.T) (introduction string, list []exampleKey) {
 
 // checkReloadable fails the test unless a comment repeats the agent's list of the keys and sections that need no restart.
 func checkReloadable(t *testing.T, comment string) {
-	source, err := os.ReadFile("../../agent/internal/wiring/reload.go")
+	source, err := os.ReadFile("../../agent/reload.go")
 	list := regexp.MustCompile(`reloadable = \[\]string\{"(.*?)\.?"\}`).FindSubmatch(source)
 	if list == nil {
-		t.Fatalf("cannot find the variable reloadable in agent/internal/wiring/reload.go: %v", err)
+		t.Fatalf("cannot find the variable reloadable in agent/reload.go: %v", err)
 	}
 	names := regexp.MustCompile(`\.?", "`).Split(string(list[1]), -1)
 	last := len(names) - 1

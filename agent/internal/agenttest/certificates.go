@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
@@ -66,7 +66,7 @@ func (h *FleetHost) CertifyFor(validity time.Duration) {
 func (h *FleetHost) Leaf() *x509.Certificate { return h.Trust.Identity().Certificate.Leaf }
 
 // Certify gives a host a certificate of an authority; others are trusted beside it. Without an authority it has none.
-func Certify(t *testing.T, cfg wiring.Config, authority *pki.Authority, others ...*pki.Authority) {
+func Certify(t *testing.T, cfg agent.Config, authority *pki.Authority, others ...*pki.Authority) {
 	t.Helper()
 	if authority == nil {
 		if err := os.RemoveAll(cfg.API.PKI); err != nil {

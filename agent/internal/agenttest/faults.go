@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/pki"
 )
@@ -24,7 +24,7 @@ func (h *Host) LoseEverything() {
 	h.T.Helper()
 	h.After(time.Hour) // as it is between two installations: the numbers that make pods' uids begin elsewhere
 	h.Stop()
-	if err := errors.Join(os.Remove(filepath.Join(h.Dir, "state.db")), os.RemoveAll(wiring.DataDir(h.Config.DataDir).PodsDir())); err != nil {
+	if err := errors.Join(os.Remove(filepath.Join(h.Dir, "state.db")), os.RemoveAll(agent.DataDir(h.Config.DataDir).PodsDir())); err != nil {
 		h.T.Fatal(err)
 	}
 	h.Boot()

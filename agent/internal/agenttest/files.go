@@ -5,13 +5,13 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/agent"
 )
 
 // GitHost is a host with a manifests directory. Virtual time does not pass while a directory is watched, so the tests scan it.
 type GitHost struct {
 	*FleetHost
-	A     *wiring.Agent
+	A     *agent.Agent
 	Audit bytes.Buffer
 }
 

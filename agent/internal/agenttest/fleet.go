@@ -14,11 +14,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
@@ -44,7 +44,7 @@ type FleetHost struct {
 	Machine *clustertest.Host
 	End     func() // nil when it is down
 
-	PeerHandler func(*wiring.Agent) http.Handler // called at every start
+	PeerHandler func(*agent.Agent) http.Handler // called at every start
 }
 
 // WithFleet runs f in virtual time with a new fleet of n doors that are ready and know each other.
@@ -92,7 +92,7 @@ func (f *Fleet) Add(name string, door bool) *FleetHost {
 // Prepare makes a host that is not started yet.
 func (f *Fleet) Prepare(name string, door bool) *FleetHost {
 	f.T.Helper()
-	h := &FleetHost{Host: NewHost(f.T), Fleet: f, Machine: f.Net.Host(name), PeerHandler: (*wiring.Agent).PeerHandler}
+	h := &FleetHost{Host: NewHost(f.T), Fleet: f, Machine: f.Net.Host(name), PeerHandler: (*agent.Agent).PeerHandler}
 	h.Config.Node.Name, h.Config.Node.Labels = name, map[string]string{"disktype": "ssd"}
 	h.Config.Cluster.Bind = "0.0.0.0:9745"
 	if len(f.Hosts) > 0 {
@@ -127,7 +127,7 @@ func (h *FleetHost) Certify(door bool) {
 func (h *FleetHost) Boot() {
 	h.T.Helper()
 	p := h.PlatformOn(h.Machine)
-	p.PeerHandler = func(a *wiring.Agent) http.Handler {
+	p.PeerHandler = func(a *agent.Agent) http.Handler {
 		next := h.PeerHandler(a)
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if h.Fleet.PeersRefused.Load() {

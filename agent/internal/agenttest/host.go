@@ -21,6 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/filesync"
@@ -30,7 +31,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/sys/hostport"
@@ -45,14 +45,14 @@ type Host struct {
 	T      *testing.T
 	Dir    string
 	Fake   *runtimetest.Fake
-	Config wiring.Config
-	Loop   *wiring.Loop
+	Config agent.Config
+	Loop   *agent.Loop
 	Log    bytes.Buffer // the agent's warnings and errors, or from level on
 	Level  slog.Level
 	Stop   func()
 
-	started  *wiring.Agent // by the last boot
-	Trust    *wiring.Trust
+	started  *agent.Agent // by the last boot
+	Trust    *agent.Trust
 	supplies atomic.Pointer[hostinfo.Supplies] // what the agent measures
 	// Listeners are the sockets of the host's other programs.
 	Listeners atomic.Pointer[[]hostport.Listener]
@@ -76,11 +76,11 @@ func WithHost(t *testing.T, f func(t *testing.T, h *Host)) {
 // NewHost returns a single host whose agent has not started.
 func NewHost(t *testing.T) *Host {
 	dir := t.TempDir()
-	cfg := wiring.DefaultConfig()
+	cfg := agent.DefaultConfig()
 	cfg.Node.Name, cfg.DataDir, cfg.RunDir, cfg.File = "host-01", dir, filepath.Join(dir, "run"), "/etc/picket/picketd.yaml"
 	cfg.Node.Labels = map[string]string{"disktype": "ssd"}
 	cfg.Runtime.PodLogs, cfg.Runtime.ContainerLogs = filepath.Join(dir, "logs"), filepath.Join(dir, "links")
-	cfg.API.PKI, wiring.AddressOf(&cfg).IP = filepath.Join(dir, "etc-pki"), "10.0.0.1"
+	cfg.API.PKI, agent.AddressOf(&cfg).IP = filepath.Join(dir, "etc-pki"), "10.0.0.1"
 	cfg.Manifests, cfg.Cluster.GossipKeys = filepath.Join(dir, "manifests.d"), ""
 	cfg.FillIn("host-01", func(string) bool { return false })
 	h := &Host{T: t, Dir: dir, Fake: runtimetest.NewFake(), Config: cfg, Level: slog.LevelWarn, Stop: func() {}}
@@ -97,13 +97,13 @@ func (h *Host) Boot() {
 }
 
 // bootOn runs the agent until h.stop is called.
-func (h *Host) bootOn(p *wiring.Platform, audit slog.Handler) {
+func (h *Host) bootOn(p *agent.Platform, audit slog.Handler) {
 	h.T.Helper()
-	wiring.RunOn(&h.Config, p) // also for tests that use the configuration without the agent
+	agent.RunOn(&h.Config, p) // also for tests that use the configuration without the agent
 	cfg := h.Config
 	log := slog.NewTextHandler(io.MultiWriter(h.T.Output(), &h.Log), &slog.HandlerOptions{Level: h.Level})
 	cfg.Logger = slog.New(slog.NewMultiHandler(log, messageFilter{audit, "audit"}, messageFilter{slog.NewTextHandler(panicLog{h}, nil), "panic"}))
-	a, err := wiring.NewOn(cfg, p)
+	a, err := agent.NewOn(cfg, p)
 	MustSucceed(h.T, err)
 	// No test cuts this machine's power. The transaction excludes gossip, which writes already.
 	MustSucceed(h.T, a.Fleet.DB.Update(func(tx *bbolt.Tx) error { tx.DB().NoSync = true; return nil }))
@@ -113,7 +113,7 @@ func (h *Host) bootOn(p *wiring.Platform, audit slog.Handler) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if err := a.Run(ctx, func() {}); err != nil && !errors.Is(err, wiring.ErrLeft) && !errors.Is(err, wiring.ErrRestart) {
+		if err := a.Run(ctx, func() {}); err != nil && !errors.Is(err, agent.ErrLeft) && !errors.Is(err, agent.ErrRestart) {
 			h.T.Errorf("the agent of %s has failed: %v", cfg.Node.Name, err)
 		}
 	}()
@@ -122,7 +122,7 @@ func (h *Host) bootOn(p *wiring.Platform, audit slog.Handler) {
 }
 
 // Agent returns the agent of the last boot.
-func (h *Host) Agent() *wiring.Agent { return h.started }
+func (h *Host) Agent() *agent.Agent { return h.started }
 
 // messageFilter passes on only the records with one message.
 type messageFilter struct {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/wiring"
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -14,7 +14,7 @@ import (
 // Imports brings an archive to a host as `picket image import` does, and returns the answer.
 func (h *FleetHost) Imports(ref, version string) string {
 	h.T.Helper()
-	done, err := (&wiring.Backend{Loop: h.Loop, Runtime: h.Fake}).ImportImages(h.T.Context(), strings.NewReader(ref+" "+version), 0, "ana")
+	done, err := (&agent.Backend{Loop: h.Loop, Runtime: h.Fake}).ImportImages(h.T.Context(), strings.NewReader(ref+" "+version), 0, "ana")
 	if err != nil || len(done) != 1 {
 		h.T.Fatal(done, err)
 	}
@@ -45,7 +45,7 @@ func (h *FleetHost) FleetStatus() *report.Status {
 	var why *whyinfo.Why
 	if !report.IsSettled(ds) {
 		var err error
-		why, err = (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), Web)
+		why, err = (&agent.Backend{Loop: h.Loop}).Why(h.T.Context(), Web)
 		if err != nil {
 			h.T.Fatal(err)
 		}

@@ -10,10 +10,10 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/runtime"
 )
@@ -23,14 +23,14 @@ func (f *Fleet) MakeRebootable() {
 	f.T.Helper()
 	for _, h := range f.Hosts {
 		h.Kill()
-		wiring.ReplaceMachine(&h.Config, &reboottest.Machine{})
+		agent.ReplaceMachine(&h.Config, &reboottest.Machine{})
 		h.Boot()
 	}
 	f.Within(time.Minute, "all are ready", f.AllReady)
 }
 
 func (h *FleetHost) Firmware() *reboottest.Machine {
-	return wiring.MachineOf(&h.Config).(*reboottest.Machine)
+	return agent.MachineOf(&h.Config).(*reboottest.Machine)
 }
 
 // RebootJob returns a Job without a pod and without a settle time. Its deadline is two minutes.
@@ -133,7 +133,7 @@ func (h *Host) TaskJob() *batchv1.Job {
 
 func (h *Host) TaskReport() *job.Report {
 	h.T.Helper()
-	report, err := (&wiring.Backend{Loop: h.Loop}).JobReport(h.T.Context(), types.NamespacedName{Namespace: "default", Name: TaskName})
+	report, err := (&agent.Backend{Loop: h.Loop}).JobReport(h.T.Context(), types.NamespacedName{Namespace: "default", Name: TaskName})
 	MustSucceed(h.T, err)
 	return report
 }

@@ -14,9 +14,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/manifest"
@@ -24,7 +24,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 )
 
-func (h *Host) Backend() *wiring.Backend { return &wiring.Backend{Loop: h.Loop} }
+func (h *Host) Backend() *agent.Backend { return &agent.Backend{Loop: h.Loop} }
 
 func (h *Host) Backup() backup.File {
 	h.T.Helper()
@@ -135,13 +135,13 @@ const RunsFor = time.Minute
 func (h *FleetHost) Becomes(level uint) {
 	h.T.Helper()
 	h.Kill()
-	wiring.ActAsRelease(&h.Config, &level)
+	agent.ActAsRelease(&h.Config, &level)
 	h.Boot()
 }
 
 func (h *FleetHost) Levels() fleetlevel.Status {
 	h.T.Helper()
-	s, err := (&wiring.Backend{Loop: h.Loop}).FleetLevel(context.Background())
+	s, err := (&agent.Backend{Loop: h.Loop}).FleetLevel(context.Background())
 	if err != nil {
 		h.T.Fatal(err)
 	}
@@ -149,7 +149,7 @@ func (h *FleetHost) Levels() fleetlevel.Status {
 }
 
 func (h *FleetHost) RaiseLevel() (string, error) {
-	done, err := (&wiring.Backend{Loop: h.Loop}).RaiseFleetLevel(context.Background(), "ana")
+	done, err := (&agent.Backend{Loop: h.Loop}).RaiseFleetLevel(context.Background(), "ana")
 	h.Quiet()
 	return done, err
 }

@@ -10,11 +10,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/hostinfo"
 	"github.com/picketd/picket/agent/internal/network/hostaddress"
 	"github.com/picketd/picket/agent/internal/podapi"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/sys/hostport"
@@ -24,9 +24,9 @@ import (
 )
 
 // PlatformOn returns the platform of a simulated host that is attached to a network in memory.
-func (h *Host) PlatformOn(machine *clustertest.Host) *wiring.Platform {
-	own := *wiring.AddressOf(&h.Config)
-	return &wiring.Platform{
+func (h *Host) PlatformOn(machine *clustertest.Host) *agent.Platform {
+	own := *agent.AddressOf(&h.Config)
+	return &agent.Platform{
 		NewRuntime:  func(runtime.Config) (core.ContainerRuntime, error) { return h.Fake, nil },
 		NewRedirect: func(runtime.Config) podapi.Redirect { return noRedirect{} },
 		Listen: func(_ context.Context, network, address string) (net.Listener, error) {
@@ -34,18 +34,18 @@ func (h *Host) PlatformOn(machine *clustertest.Host) *wiring.Platform {
 				l, err := machine.Listen(socketPort)
 				return simulatedSocket{l}, err
 			}
-			_, port, _ := wiring.SplitAddress(address)
+			_, port, _ := agent.SplitAddress(address)
 			return machine.Listen(uint16(port))
 		},
 		Dial:     machine.Dial,
-		Outbound: func(wiring.RuntimeConfig) outbound.Host { return outbound.Host{} },
+		Outbound: func(agent.RuntimeConfig) outbound.Host { return outbound.Host{} },
 		Now:      func() time.Time { return time.Now().Add(time.Duration(h.ClockOffset.Load())) },
 		NewTransport: func() memberlist.NodeAwareTransport {
 			transport, err := machine.Transport(9745)
 			MustSucceed(h.T, err)
 			return transport
 		},
-		PeerHandler:    (*wiring.Agent).PeerHandler,
+		PeerHandler:    (*agent.Agent).PeerHandler,
 		OpenForwarding: func(runtime.Config, context.Context) string { return "" },
 		ReadNetwork:    readerOf(hostaddress.Network{Assigned: []hostaddress.Address{onEthernet(own.IP)}}),
 		InterfaceAddrs: func() ([]net.Addr, error) {
@@ -79,15 +79,15 @@ func (noRedirect) Ensure(context.Context, netip.AddrPort, uint16, ...uint16) err
 func (noRedirect) Remove(context.Context) error                                    { return nil }
 
 // WithoutContainerd returns the real platform with a containerd in memory.
-func WithoutContainerd() *wiring.Platform {
-	p := wiring.RealPlatform()
+func WithoutContainerd() *agent.Platform {
+	p := agent.RealPlatform()
 	p.NewRuntime = func(runtime.Config) (core.ContainerRuntime, error) { return runtimetest.NewFake(), nil }
 	p.NewRedirect = func(runtime.Config) podapi.Redirect { return noRedirect{} }
 	return p
 }
 
 // WithAddress hides the machine's addresses and routes from a platform. The host has only loopback and ip, which leads to its seeds.
-func WithAddress(p *wiring.Platform, ip string) *wiring.Platform {
+func WithAddress(p *agent.Platform, ip string) *agent.Platform {
 	own := onEthernet(ip)
 	p.ReadNetwork = readerOf(hostaddress.Network{
 		Assigned: []hostaddress.Address{own},
@@ -106,6 +106,6 @@ func onEthernet(ip string) hostaddress.Address {
 }
 
 // readerOf returns Platform.ReadNetwork for a network that never changes.
-func readerOf(n hostaddress.Network) func(wiring.ClusterConfig, netip.Addr, []netip.AddrPort) hostaddress.Network {
-	return func(wiring.ClusterConfig, netip.Addr, []netip.AddrPort) hostaddress.Network { return n }
+func readerOf(n hostaddress.Network) func(agent.ClusterConfig, netip.Addr, []netip.AddrPort) hostaddress.Network {
+	return func(agent.ClusterConfig, netip.Addr, []netip.AddrPort) hostaddress.Network { return n }
 }

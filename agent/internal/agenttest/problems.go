@@ -12,10 +12,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
@@ -101,7 +101,7 @@ func (h *Host) PodReport() *report.Status {
 		var why *whyinfo.Why
 		if !report.IsSettled(ds) {
 			var err error
-			why, err = (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
+			why, err = (&agent.Backend{Loop: h.Loop}).Why(h.T.Context(), types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
 			if err != nil {
 				h.T.Fatal(err)
 			}

@@ -15,10 +15,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/pki"
@@ -94,7 +94,7 @@ func (f *QuickFleet) DoorKit(name string) *join.Founder {
 func (f *QuickFleet) newHost(name string, files *join.Founder) *FleetHost {
 	h := f.Prepare(name, false)
 	h.Config.DataDir, h.Config.Cluster.GossipKeys = filepath.Join(h.Dir, "data"), h.PKIFile(pki.FileGossipKeys)
-	h.PeerHandler = func(a *wiring.Agent) http.Handler { return f.withClocks(h, a.PeerHandler()) }
+	h.PeerHandler = func(a *agent.Agent) http.Handler { return f.withClocks(h, a.PeerHandler()) }
 	seeds := h.Config.Cluster.Join
 	h.Config.Cluster.Join = nil
 	f.Must(os.RemoveAll(h.Config.API.PKI))

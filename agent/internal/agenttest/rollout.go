@@ -10,8 +10,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/api"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/internal/workload/rollout"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
@@ -46,7 +46,7 @@ func WebRollingBack(container, image string) string {
 
 func (h *FleetHost) Why() *whyinfo.Why {
 	h.T.Helper()
-	why, err := (&wiring.Backend{Loop: h.Loop}).Why(h.T.Context(), Web)
+	why, err := (&agent.Backend{Loop: h.Loop}).Why(h.T.Context(), Web)
 	if err != nil {
 		h.T.Fatal(err)
 	}
@@ -219,7 +219,7 @@ const Waved = `picket.io/waves: "kubernetes.io/hostname=host-03; kubernetes.io/h
 func (h *FleetHost) Promote(all bool) (string, error) { return h.PromoteIf(api.Promotion{All: all}) }
 
 func (h *FleetHost) PromoteIf(p api.Promotion) (string, error) {
-	return (&wiring.Backend{Loop: h.Loop}).Promote(h.T.Context(), Web, p, "ana")
+	return (&agent.Backend{Loop: h.Loop}).Promote(h.T.Context(), Web, p, "ana")
 }
 
 // WindowIn returns a daily window that opens at a full minute, at least a delay from now, and its opening.

@@ -13,13 +13,13 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/filesync/pruner"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/prune"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -62,7 +62,7 @@ func withGitFleet(t *testing.T, doors int, run func(t *testing.T, f *gitFleet)) 
 func (f *gitFleet) addGitHost(door bool) *agenttest.GitHost {
 	h := &agenttest.GitHost{FleetHost: f.Prepare(fmt.Sprintf("host-%02d", len(f.Hosts)+1), door)}
 	h.Config.Manifests = f.T.TempDir()
-	h.PeerHandler = func(a *wiring.Agent) http.Handler {
+	h.PeerHandler = func(a *agent.Agent) http.Handler {
 		h.A = a
 		a.PrepareManifests(slog.New(slog.NewTextHandler(&h.Audit, nil)))
 		return a.PeerHandler()

@@ -12,11 +12,11 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/plan/daemonset"
 )
@@ -34,7 +34,7 @@ func TestLostDataDirectory(t *testing.T) {
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		h.After(time.Minute)
 		p := h.OnlyPod()
-		if p.UID != before.UID || p.Name != before.Name || !wiring.PodReady(p) || len(h.Running()) != 1 {
+		if p.UID != before.UID || p.Name != before.Name || !agent.PodReady(p) || len(h.Running()) != 1 {
 			t.Errorf("%s became %s %+v; %d containers run", before.Name, p.Name, p.Status, len(h.Running()))
 		}
 		for _, call := range h.Fake.Take() {
@@ -63,7 +63,7 @@ func TestLostDataDirectoryAndAnotherTemplate(t *testing.T) {
 			t.Errorf("pod %s, ends %v; %d containers run", p.Name, p.DeletionTimestamp, len(h.Running()))
 		}
 		h.After(time.Minute)
-		if p := h.OnlyPod(); p.UID == before.UID || !wiring.PodReady(p) || len(h.Running()) != 1 {
+		if p := h.OnlyPod(); p.UID == before.UID || !agent.PodReady(p) || len(h.Running()) != 1 {
 			t.Errorf("pod %s %+v; %d containers run", p.Name, p.Status, len(h.Running()))
 		}
 	})
@@ -78,7 +78,7 @@ func TestLostDataDirectoryAndAnExit(t *testing.T) {
 		h.After(time.Minute)
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		h.After(time.Minute)
-		if p := h.OnlyPod(); !wiring.PodReady(p) || p.Status.ContainerStatuses[0].RestartCount != 1 || len(h.Running()) != 1 {
+		if p := h.OnlyPod(); !agent.PodReady(p) || p.Status.ContainerStatuses[0].RestartCount != 1 || len(h.Running()) != 1 {
 			t.Errorf("%+v; %d containers run", p.Status, len(h.Running()))
 		}
 	})
@@ -101,7 +101,7 @@ func TestContainerdHangsAtAdoption(t *testing.T) {
 		}
 		h.Fake.SetHang("containers", false)
 		h.After(core.RuntimeTimeout + 2*core.Tick)
-		if p := h.OnlyPod(); p.UID != before.UID || !wiring.PodReady(p) {
+		if p := h.OnlyPod(); p.UID != before.UID || !agent.PodReady(p) {
 			t.Errorf("not adopted: %+v", p.Status)
 		}
 	})
@@ -116,9 +116,9 @@ func TestLostRecordAndContainers(t *testing.T) {
 		logs := filepath.Join(h.Config.Runtime.PodLogs, "default_"+before.Name+"_"+string(before.UID))
 		link := filepath.Join(h.Config.Runtime.ContainerLogs, "link.log")
 		if err := errors.Join(
-			os.Truncate(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(before.UID)+".json"), 0),
+			os.Truncate(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(before.UID)+".json"), 0),
 			os.MkdirAll(filepath.Join(logs, "web"), 0o755), os.MkdirAll(filepath.Dir(link), 0o755), os.Symlink(filepath.Join(logs, "web", "0.log"), link),
-			os.Mkdir(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), "lost+found"), 0o700),
+			os.Mkdir(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), "lost+found"), 0o700),
 		); err != nil {
 			t.Fatal(err)
 		}
@@ -126,16 +126,16 @@ func TestLostRecordAndContainers(t *testing.T) {
 		h.Boot()
 		h.After(time.Minute)
 		after := h.OnlyPod()
-		for _, path := range []string{filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(before.UID)), logs, link} {
+		for _, path := range []string{filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(before.UID)), logs, link} {
 			if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) {
 				t.Errorf("left behind: %s", path)
 			}
 		}
-		if len(h.Running()) != 1 || after.UID == before.UID || !wiring.PodReady(after) {
+		if len(h.Running()) != 1 || after.UID == before.UID || !agent.PodReady(after) {
 			t.Errorf("pod %s %+v", after.Name, after.Status)
 		}
 		for _, path := range []string{string(after.UID), string(after.UID) + ".json", string(before.UID) + ".json.corrupt", "lost+found"} {
-			if _, err := os.Stat(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), path)); err != nil {
+			if _, err := os.Stat(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), path)); err != nil {
 				t.Error(err)
 			}
 		}
@@ -171,7 +171,7 @@ func TestRenamedHost(t *testing.T) {
 		h.Config.Node.Name = "host-02"
 		h.Boot()
 		after := h.OnlyPod()
-		if after.UID == before.UID || after.Spec.NodeName != "host-02" || !wiring.PodReady(after) {
+		if after.UID == before.UID || after.Spec.NodeName != "host-02" || !agent.PodReady(after) {
 			t.Errorf("pod %s is on node %s: %+v", after.Name, after.Spec.NodeName, after.Status)
 		}
 		if len(h.Running()) != 1 || len(h.EventsOf("NodeRenamed")) != 1 {
@@ -226,7 +226,7 @@ func TestPodsOlderThanTheMarkOfTheirConfig(t *testing.T) {
 				h.After(time.Minute)
 				ran := h.Running()[0].ID
 				h.Stop()
-				if err := age(h, filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(h.OnlyPod().UID)+".json")); err != nil {
+				if err := age(h, filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(h.OnlyPod().UID)+".json")); err != nil {
 					t.Fatal(err)
 				}
 				h.Boot()

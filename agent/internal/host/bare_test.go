@@ -11,11 +11,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/priority"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -63,7 +63,7 @@ func TestBarePod(t *testing.T) {
 		if err := debugNode(h, "look", corev1.RestartPolicyNever); err != nil {
 			t.Fatal(err)
 		}
-		if p := h.OnlyPod(); !wiring.PodReady(p) || len(h.Running()) != 1 {
+		if p := h.OnlyPod(); !agent.PodReady(p) || len(h.Running()) != 1 {
 			t.Fatalf("%+v", p.Status)
 		}
 		if err := debugNode(h, "look", corev1.RestartPolicyNever); err == nil || !strings.Contains(err.Error(), "already exists") {
@@ -71,7 +71,7 @@ func TestBarePod(t *testing.T) {
 		}
 		h.Stop()
 		h.Boot()
-		if p := h.OnlyPod(); !wiring.PodReady(p) || h.EventsOf("UnknownDaemonSet") != nil {
+		if p := h.OnlyPod(); !agent.PodReady(p) || h.EventsOf("UnknownDaemonSet") != nil {
 			t.Errorf("after a restart of the agent: %+v %q", p.Status, h.EventsOf("UnknownDaemonSet"))
 		}
 		h.Fake.Exit(h.Running()[0].ID, 3)
@@ -108,7 +108,7 @@ func TestBarePodOfAHostThatGoesDown(t *testing.T) {
 		if ended(done) || len(h.Running()) != 2 {
 			t.Errorf("%d have their grace period", len(h.Running()))
 		}
-		if h.After(time.Second + 2*wiring.ExitPollInterval); !ended(done) || len(h.Running()) != 0 {
+		if h.After(time.Second + 2*agent.ExitPollInterval); !ended(done) || len(h.Running()) != 0 {
 			t.Errorf("it goes on, %d run", len(h.Running()))
 		}
 		h.Stop()
@@ -169,7 +169,7 @@ func TestEphemeralContainer(t *testing.T) {
 		}
 		for range 2 {
 			p := h.OnlyPod()
-			if s := p.Status.EphemeralContainerStatuses; p.UID != before.UID || len(s) != 1 || s[0].State.Running == nil || !wiring.PodReady(p) || len(h.Running()) != 2 {
+			if s := p.Status.EphemeralContainerStatuses; p.UID != before.UID || len(s) != 1 || s[0].State.Running == nil || !agent.PodReady(p) || len(h.Running()) != 2 {
 				t.Fatalf("%+v", p.Status)
 			}
 			h.Stop()
@@ -200,15 +200,15 @@ func TestFleetShowsWhatIsLookedInto(t *testing.T) {
 		}
 		f.Within(2*time.Second, "the other host shows both", func() bool {
 			s := podNamed(one.Host, web.Name).Status.EphemeralContainerStatuses
-			return len(s) == 1 && s[0].State.Running != nil && wiring.PodReady(podNamed(one.Host, "node-debugger"))
+			return len(s) == 1 && s[0].State.Running != nil && agent.PodReady(podNamed(one.Host, "node-debugger"))
 		})
 		two.Kill()
-		f.Within(time.Minute, "the host is missed", func() bool { return !wiring.PodReady(podNamed(one.Host, "node-debugger")) })
+		f.Within(time.Minute, "the host is missed", func() bool { return !agent.PodReady(podNamed(one.Host, "node-debugger")) })
 		if p := podNamed(one.Host, "node-debugger"); p.Status.Phase != corev1.PodRunning {
 			t.Errorf("%+v", p.Status)
 		}
 		two.Boot()
-		f.Within(time.Minute, "the host is back", func() bool { return wiring.PodReady(podNamed(one.Host, "node-debugger")) })
+		f.Within(time.Minute, "the host is back", func() bool { return agent.PodReady(podNamed(one.Host, "node-debugger")) })
 		if err := two.Delete(pods.Resource, "default", "node-debugger"); err != nil {
 			t.Fatal(err)
 		}

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 )
 
 // A pod that was told to stop while the clock was a year ahead has its grace period after the next start, no more.
@@ -31,7 +31,7 @@ func TestStopByAClockThatWasAhead(t *testing.T) {
 			t.Error("killed before its time was over")
 		}
 		h.After(2 * time.Second)
-		if p := h.OnlyPod(); p.UID == first.UID || !wiring.PodReady(p) {
+		if p := h.OnlyPod(); p.UID == first.UID || !agent.PodReady(p) {
 			t.Errorf("still there: %s, to end %v", p.Name, p.DeletionTimestamp)
 		}
 	})
@@ -64,7 +64,7 @@ func TestBackOffByAClockThatWasAhead(t *testing.T) {
 			h.Quiet()
 		}
 		h.Stop()
-		path := filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(h.OnlyPod().UID), "status.json")
+		path := filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(h.OnlyPod().UID), "status.json")
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

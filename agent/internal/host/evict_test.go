@@ -12,10 +12,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -34,7 +34,7 @@ const scratch = `volumes: [{name: scratch, emptyDir: {sizeLimit: 1Mi}}]`
 // fill puts 2 MiB into the pod's emptyDir.
 func fill(h *agenttest.Host, p *corev1.Pod) {
 	h.T.Helper()
-	if err := os.WriteFile(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(p.UID), "volumes", "scratch", "file"), make([]byte, 2<<20), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(p.UID), "volumes", "scratch", "file"), make([]byte, 2<<20), 0o600); err != nil {
 		h.T.Fatal(err)
 	}
 }
@@ -51,7 +51,7 @@ func TestEvictedForItsEmptyDir(t *testing.T) {
 		}
 		h.Fake.SetDeaf("web-0") // it does not hear its stop signal
 		fill(h, first)
-		h.After(wiring.StorageInterval)
+		h.After(agent.StorageInterval)
 		const message = `Usage of EmptyDir volume "scratch" exceeds the limit "1Mi". `
 		p := h.OnlyPod()
 		if p.UID != first.UID || p.Status.Reason != "Evicted" || p.Status.Message != message || p.Status.Phase != corev1.PodRunning || p.DeletionTimestamp != nil {
@@ -59,7 +59,7 @@ func TestEvictedForItsEmptyDir(t *testing.T) {
 		}
 		h.After(pods.EvictionGrace)
 		second := h.OnlyPod()
-		if second.UID == first.UID || !wiring.PodReady(second) || second.Status.Reason != "" {
+		if second.UID == first.UID || !agent.PodReady(second) || second.Status.Reason != "" {
 			t.Errorf("afterwards: %s %+v", second.UID, second.Status)
 		}
 		if got := h.EventsOf("Evicted"); len(got) != 1 || got[0] != message {
@@ -68,13 +68,13 @@ func TestEvictedForItsEmptyDir(t *testing.T) {
 		if got := h.EventsOf("FailedDaemonPod"); len(got) != 1 || !strings.Contains(got[0], "Found failed daemon pod default/"+first.Name) {
 			t.Errorf("%q", got)
 		}
-		if _, err := os.Stat(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(first.UID))); !os.IsNotExist(err) {
+		if _, err := os.Stat(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(first.UID))); !os.IsNotExist(err) {
 			t.Errorf("its files are left: %v", err)
 		}
 		uids, failedFor := map[string]bool{}, time.Duration(0)
 		for range 120 { // two minutes
 			p := h.OnlyPod()
-			if uids[string(p.UID)] = true; wiring.PodReady(p) {
+			if uids[string(p.UID)] = true; agent.PodReady(p) {
 				fill(h, p)
 			}
 			if p.Status.Phase == corev1.PodFailed {
@@ -136,7 +136,7 @@ func TestEvictedForItsContainers(t *testing.T) {
 		h.Apply(limited)
 		first := h.OnlyPod()
 		h.Fake.SetLayer("web-0", 1<<20-64<<10) // small files and directories count
-		h.After(wiring.MaxStorageInterval)
+		h.After(agent.MaxStorageInterval)
 		if p := h.OnlyPod(); p.UID != first.UID {
 			t.Fatalf("at its limit: %+v", p.Status)
 		}
@@ -147,7 +147,7 @@ func TestEvictedForItsContainers(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(logs, "0.log"), make([]byte, 64<<10), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		h.After(wiring.MaxStorageInterval)
+		h.After(agent.MaxStorageInterval)
 		if got := h.EventsOf("Evicted"); len(got) == 0 || got[0] != "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi. " {
 			t.Errorf("%q", got)
 		}
@@ -168,7 +168,7 @@ func TestEvictedForItsContainers(t *testing.T) {
 func TestUnlimitedPodsAreNotMeasured(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(agenttest.WebOf("busybox:1", "volumes: [{name: scratch, emptyDir: {}}]"))
-		a := &wiring.Housekeeper{Loop: h.Loop, Runtime: asks{h.Fake, t}, Log: slog.New(slog.DiscardHandler)}
+		a := &agent.Housekeeper{Loop: h.Loop, Runtime: asks{h.Fake, t}, Log: slog.New(slog.DiscardHandler)}
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan struct{})
 		go func() { defer close(done); _ = a.StorageTask().Repeat(ctx) }()

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/pod"
 )
 
@@ -40,7 +40,7 @@ func TestLogOfAReplacedPodExpires(t *testing.T) {
 		replace("busybox:3")
 		expectLogs("after the next update", 1)
 		h.Stop()
-		if err := wiring.RemoveFiles(h.Config); err != nil {
+		if err := agent.RemoveFiles(h.Config); err != nil {
 			t.Fatal(err)
 		}
 		expectLogs("after Uninstall", 0)

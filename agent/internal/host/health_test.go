@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/pki"
@@ -46,7 +46,7 @@ func TestPersistentErrorIsACondition(t *testing.T) {
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		h.ExpectCondition(condition.OperationFailing.Type, "default/web")
 		agenttest.MustSucceed(t, h.Do(func() error {
-			h.Loop.LocalPods.Pods.Records.Dir = wiring.DataDir(h.Config.DataDir).PodsDir()
+			h.Loop.LocalPods.Pods.Records.Dir = agent.DataDir(h.Config.DataDir).PodsDir()
 			return nil
 		}))
 		h.ExpectCondition(condition.OperationFailing.Type, "")
@@ -88,7 +88,7 @@ func TestContainersOfAnUnknownDaemonSetAreACondition(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		h.Stop()
-		agenttest.MustSucceed(t, errors.Join(os.RemoveAll(wiring.DataDir(h.Config.DataDir).PodsDir()), os.Remove(filepath.Join(h.Dir, "state.db"))))
+		agenttest.MustSucceed(t, errors.Join(os.RemoveAll(agent.DataDir(h.Config.DataDir).PodsDir()), os.Remove(filepath.Join(h.Dir, "state.db"))))
 		h.Boot()
 		h.ExpectCondition(condition.UnmanagedContainers.Type, "default/web")
 		h.Apply(agenttest.WebOf("busybox:1", ""))
@@ -100,7 +100,7 @@ func TestInvalidKeyFilesAreConditions(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Stop()
 		h.Config.StateKey = filepath.Join(h.Dir, "missing.key")
-		h.Config.Dashboard = wiring.DashboardConfig{Listen: ":0", Certificate: filepath.Join(h.Dir, "missing.crt")}
+		h.Config.Dashboard = agent.DashboardConfig{Listen: ":0", Certificate: filepath.Join(h.Dir, "missing.crt")}
 		h.Boot()
 		h.ExpectCondition(condition.StateKeyInvalid.Type, "missing.key")
 		h.ExpectCondition(condition.DashboardCertificateInvalid.Type, "missing.crt")

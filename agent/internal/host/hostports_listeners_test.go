@@ -10,12 +10,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/sys/hostport"
 )
 
@@ -54,7 +54,7 @@ func TestListenerOnLoopbackIsNoConflict(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		listenOn(h, "127.0.0.53:80", "[::1]:80")
 		webOnPort(h, "1", publishes)
-		if p, warnings := podOf(h, "web"), h.EventsOf("HostPortConflict"); !wiring.PodReady(p) || len(warnings) > 0 {
+		if p, warnings := podOf(h, "web"), h.EventsOf("HostPortConflict"); !agent.PodReady(p) || len(warnings) > 0 {
 			t.Errorf("status %+v, warnings %q", p.Status, warnings)
 		}
 	})
@@ -81,7 +81,7 @@ func TestNewClaimWaitsForAListener(t *testing.T) {
 		}
 		listenOn(h)
 		h.After(time.Minute)
-		if p := podOf(h, "web"); !wiring.PodReady(p) {
+		if p := podOf(h, "web"); !agent.PodReady(p) {
 			t.Errorf("the program has stopped: %+v", p.Status)
 		}
 	})
@@ -112,7 +112,7 @@ func TestDaemonSetKeepsItsPortBesideAListener(t *testing.T) {
 		} {
 			step.do()
 			h.After(time.Minute)
-			if p := podOf(h, "web"); !wiring.PodReady(p) || p.Spec.Containers[0].Image != "busybox:"+step.tag {
+			if p := podOf(h, "web"); !agent.PodReady(p) || p.Spec.Containers[0].Image != "busybox:"+step.tag {
 				t.Fatalf("after %s, the pod has %s: %+v", step.name, p.Spec.Containers[0].Image, p.Status)
 			}
 			isWarning := func(e *corev1.Event) bool {
@@ -138,7 +138,7 @@ func TestUpdateToThePortOfAListenerKeepsTheOldPod(t *testing.T) {
 		webOnPort(h, "1", "{containerPort: 8080, hostPort: 81}")
 		before := podOf(h, "web")
 		webOnPort(h, "2", publishes)
-		if p := podOf(h, "web"); p.UID != before.UID || !wiring.PodReady(p) {
+		if p := podOf(h, "web"); p.UID != before.UID || !agent.PodReady(p) {
 			t.Errorf("%s has replaced %s: %+v", p.Name, before.Name, p.Status)
 		}
 		if why := h.Entries()[agenttest.Web].OwnStatus.Reason; !strings.Contains(why, usedByProgram) {
@@ -146,7 +146,7 @@ func TestUpdateToThePortOfAListenerKeepsTheOldPod(t *testing.T) {
 		}
 		listenOn(h)
 		h.After(time.Minute)
-		if p := podOf(h, "web"); p.UID == before.UID || !wiring.PodReady(p) {
+		if p := podOf(h, "web"); p.UID == before.UID || !agent.PodReady(p) {
 			t.Errorf("the program has stopped, but the pod is %s: %+v", p.Name, p.Status)
 		}
 	})

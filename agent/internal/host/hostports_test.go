@@ -8,11 +8,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -55,7 +55,7 @@ func podOf(h *agenttest.Host, name string) (newest *corev1.Pod) {
 func hasPort(h *agenttest.Host, has, waits string) {
 	h.T.Helper()
 	runs, pending := podOf(h, has), podOf(h, waits)
-	if !wiring.PodReady(runs) {
+	if !agent.PodReady(runs) {
 		h.T.Errorf("%s does not run: %+v", has, runs.Status)
 	}
 	want := "0/1 nodes are available: 1 node(s) didn't have free ports for the requested pod ports: host port 80/TCP is taken by pod default/" + runs.Name
@@ -103,7 +103,7 @@ func TestHostPortIsTaken(t *testing.T) {
 				if err := h.Delete(objects.ResourceDaemonSets, "default", "first"); err != nil {
 					t.Fatal(err)
 				}
-				if p := podOf(h, "second"); !wiring.PodReady(p) || podCondition(p, corev1.PodScheduled).Status != corev1.ConditionTrue {
+				if p := podOf(h, "second"); !agent.PodReady(p) || podCondition(p, corev1.PodScheduled).Status != corev1.ConditionTrue {
 					t.Errorf("the port is free: %+v", p.Status)
 				}
 			})
@@ -178,7 +178,7 @@ func TestWaitingForAHostPortEnds(t *testing.T) {
 				hasPort(h, "first", "second")
 				ends(h)
 				h.After(time.Minute)
-				if p := podOf(h, "second"); !wiring.PodReady(p) {
+				if p := podOf(h, "second"); !agent.PodReady(p) {
 					t.Errorf("%+v", p.Status)
 				}
 			})
@@ -210,7 +210,7 @@ func TestPodsThatShareAPortRunOn(t *testing.T) {
 		if told := h.EventsOf("HostPortConflict"); len(told) != 1 || !strings.Contains(told[0], "host port 80/TCP is taken by pod default/") {
 			t.Errorf("told is %q", told)
 		}
-		if len(ran) != 2 || len(h.Running()) != 2 || !wiring.PodReady(podOf(h, "first")) || !wiring.PodReady(podOf(h, "second")) {
+		if len(ran) != 2 || len(h.Running()) != 2 || !agent.PodReady(podOf(h, "first")) || !agent.PodReady(podOf(h, "second")) {
 			t.Errorf("%v run, before %v", h.Running(), ran)
 		}
 		if err := h.Delete(pods.Resource, "default", podOf(h, "second").Name); err != nil {
@@ -235,7 +235,7 @@ func updateToATakenPort(t *testing.T, f *agenttest.Fleet, busy bool) {
 	h := f.Hosts[0]
 	h.Apply(onPort("first", true, listens))
 	h.Apply(onPort("web", false, "{containerPort: 8080, hostPort: 81}"))
-	f.Within(time.Minute, "it runs", func() bool { return wiring.PodReady(podOf(h.Host, "web")) })
+	f.Within(time.Minute, "it runs", func() bool { return agent.PodReady(podOf(h.Host, "web")) })
 	before := podOf(h.Host, "web")
 	planned := h.Loop.Rollout.ObservePlan
 	if busy {
@@ -248,7 +248,7 @@ func updateToATakenPort(t *testing.T, f *agenttest.Fleet, busy bool) {
 	}
 	h.Apply(onPort("web", false, publishes))
 	h.After(time.Minute)
-	if p := podOf(h.Host, "web"); p.UID != before.UID || !wiring.PodReady(p) {
+	if p := podOf(h.Host, "web"); p.UID != before.UID || !agent.PodReady(p) {
 		t.Errorf("%s took the place of %s: %+v", p.Name, before.Name, p.Status)
 	}
 	if why := h.Entries()[agenttest.Web].OwnStatus.Reason; !strings.Contains(why, "host port 80/TCP is taken by pod default/first-") {
@@ -261,7 +261,7 @@ func updateToATakenPort(t *testing.T, f *agenttest.Fleet, busy bool) {
 	if err := h.Delete(objects.ResourceDaemonSets, "default", "first"); err != nil {
 		t.Fatal(err)
 	}
-	f.Within(time.Minute, "its next pod has the port", func() bool { p := podOf(h.Host, "web"); return p.UID != before.UID && wiring.PodReady(p) })
+	f.Within(time.Minute, "its next pod has the port", func() bool { p := podOf(h.Host, "web"); return p.UID != before.UID && agent.PodReady(p) })
 }
 
 func TestCommonPort(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 )
 
 // leaveWithin calls Agent.Leave, and fails the test if the host has not left after the given time.
@@ -36,7 +36,7 @@ func TestLeaveReportsWhatIsLeft(t *testing.T) {
 		"containerd is down": {func(h *agenttest.FleetHost) { h.Fake.SetDown(true) }, "containerd does not answer"},
 		"the record is lost": {func(h *agenttest.FleetHost) {
 			h.Kill()
-			if err := errors.Join(os.Remove(filepath.Join(h.Dir, "state.db")), os.RemoveAll(wiring.DataDir(h.Config.DataDir).PodsDir())); err != nil {
+			if err := errors.Join(os.Remove(filepath.Join(h.Dir, "state.db")), os.RemoveAll(agent.DataDir(h.Config.DataDir).PodsDir())); err != nil {
 				h.T.Fatal(err)
 			}
 			h.Boot()

@@ -19,10 +19,10 @@ import (
 	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/pki"
 )
 
@@ -182,7 +182,7 @@ func TestPodSeesWhatTheDoorHasConfirmed(t *testing.T) {
 			created := mustCreatePod(f, door, p)
 			f.Within(5*time.Second, "the pod runs", func() bool {
 				o, ok := f.Hosts[i%2].Loop.Cache.Get(pods.Resource, name, name)
-				return ok && wiring.PodReady(o.(*corev1.Pod))
+				return ok && agent.PodReady(o.(*corev1.Pod))
 			})
 			if env := plain.Fake.Config(plain.Running()[0].ID).Env; !slices.Contains(env, "KEY="+name) {
 				t.Errorf("the container lacks the optional variable: %q", env)
@@ -203,13 +203,13 @@ func expectReadyThenDeleted(t *testing.T, c corev1client.PodInterface, created *
 		t.Fatal(err)
 	}
 	defer w.Stop()
-	ready := wiring.PodReady(created)
+	ready := agent.PodReady(created)
 	for e := range w.ResultChan() {
 		p, ok := e.Object.(*corev1.Pod)
 		if !ok {
 			t.Fatalf("%+v", e.Object)
 		}
-		if ready = ready || wiring.PodReady(p); e.Type == watch.Deleted {
+		if ready = ready || agent.PodReady(p); e.Type == watch.Deleted {
 			if !ready || p.DeletionTimestamp == nil {
 				t.Errorf("seen ready: %v; deletionTimestamp: %v", ready, p.DeletionTimestamp)
 			}

@@ -8,9 +8,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
 )
@@ -87,7 +87,7 @@ func TestAPendingRestartIsShown(t *testing.T) {
 		changed.Runtime.PodCIDR = "10.99.0.0/16"
 		moved.Cluster.Name, moved.Cluster.Join = "other", []string{"192.0.2.1:9745"} // hosts of another fleet are not joined under this name
 		for _, test := range []struct {
-			cfg  wiring.Config
+			cfg  agent.Config
 			want string
 		}{{changed, "runtime.podCIDR"}, {moved, "cluster.name, cluster.join"}, {h.Config, ""}} {
 			if _, err := a.Reload(test.cfg); err != nil {
@@ -110,7 +110,7 @@ func TestRulesThatRefusePodsAreShown(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		for _, refused := range []string{"", "nftables: say this", ""} {
 			h.Fake.SetNetworkRefused(refused)
-			h.After(wiring.PressureInterval)
+			h.After(agent.PressureInterval)
 			if shown := h.ComplaintOf(condition.PodNetworkRefused.Type); shown != refused {
 				t.Errorf("shown is %q, want %q", shown, refused)
 			}

@@ -9,11 +9,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -26,7 +26,7 @@ func TestRestartTouchesNothing(t *testing.T) {
 		h.Fake.Take()
 		h.Boot()
 		after := h.OnlyPod()
-		if after.UID != before.UID || !wiring.PodReady(after) || after.Status.ContainerStatuses[0].RestartCount != 0 {
+		if after.UID != before.UID || !agent.PodReady(after) || after.Status.ContainerStatuses[0].RestartCount != 0 {
 			t.Errorf("after the restart: %s %+v", after.Name, after.Status)
 		}
 		for _, call := range h.Fake.Take() {
@@ -51,7 +51,7 @@ func TestContainerdAwayAtStart(t *testing.T) {
 		h.After(time.Minute)
 		h.Fake.SetDown(false)
 		h.After(time.Minute)
-		if p := h.OnlyPod(); !wiring.PodReady(p) {
+		if p := h.OnlyPod(); !agent.PodReady(p) {
 			t.Errorf("%+v", p.Status)
 		}
 	})
@@ -66,7 +66,7 @@ func TestReboot(t *testing.T) {
 		h.Fake.Reboot()
 		h.Boot()
 		after := h.OnlyPod()
-		if after.UID != before.UID || !wiring.PodReady(after) || after.Status.ContainerStatuses[0].RestartCount != 1 {
+		if after.UID != before.UID || !agent.PodReady(after) || after.Status.ContainerStatuses[0].RestartCount != 1 {
 			t.Errorf("after the reboot: %+v", after.Status)
 		}
 	})
@@ -114,14 +114,14 @@ func TestDamagedRecord(t *testing.T) {
 		h.Apply(agenttest.WebOf("busybox:1", ""))
 		before := h.OnlyPod()
 		h.Stop()
-		record := filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(before.UID)+".json")
+		record := filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(before.UID)+".json")
 		if err := os.WriteFile(record, []byte(`{"pod":`), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		h.Fake.Take()
 		h.Boot()
 		after := h.OnlyPod()
-		if after.UID != before.UID || after.Name != before.Name || !wiring.PodReady(after) {
+		if after.UID != before.UID || after.Name != before.Name || !agent.PodReady(after) {
 			t.Errorf("%s %s: %+v", after.Name, after.UID, after.Status)
 		}
 		for _, call := range h.Fake.Take() {
@@ -158,7 +158,7 @@ func TestStopSurvivesTheAgent(t *testing.T) {
 			t.Error("killed before its time was over")
 		}
 		h.After(2 * time.Second)
-		if p := h.OnlyPod(); p.UID == first.UID || !wiring.PodReady(p) {
+		if p := h.OnlyPod(); p.UID == first.UID || !agent.PodReady(p) {
 			t.Errorf("not replaced after its grace period: %s %+v", p.Name, p.Status)
 		}
 	})
@@ -167,7 +167,7 @@ func TestStopSurvivesTheAgent(t *testing.T) {
 // noSpaceFor keeps the next record of a pod from being written: there is no space left.
 func noSpaceFor(h *agenttest.Host, p *corev1.Pod) {
 	h.T.Helper()
-	if err := os.Symlink("/dev/full", filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(p.UID)+".json.new")); err != nil {
+	if err := os.Symlink("/dev/full", filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(p.UID)+".json.new")); err != nil {
 		h.T.Fatal(err)
 	}
 }

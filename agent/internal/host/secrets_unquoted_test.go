@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/testkit/simtest"
 	"github.com/picketd/picket/runtime"
@@ -66,7 +66,7 @@ spec:
 			runs("file", "volumes: [{name: made, emptyDir: {}}]\n      initContainers: [{name: maker, image: busybox}]",
 				"env: [{name: PASSWORD, valueFrom: {fileKeyRef: {volumeName: made, path: env, key: P}}}]"))
 		h.After(time.Second)
-		made, err := filepath.Glob(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), "*", "volumes", "made"))
+		made, err := filepath.Glob(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), "*", "volumes", "made"))
 		if err != nil || len(made) != 1 {
 			t.Fatalf("%v %v", made, err)
 		}

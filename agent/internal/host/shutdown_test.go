@@ -8,8 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/spec/priority"
 )
 
@@ -88,7 +88,7 @@ func TestShutdown(t *testing.T) {
 			t.Errorf("after the boot: %s", agenttest.PodNames(pods))
 		}
 		for _, p := range pods {
-			if before[string(p.UID)] || !wiring.PodReady(p) || p.Status.ContainerStatuses[0].RestartCount != 0 {
+			if before[string(p.UID)] || !agent.PodReady(p) || p.Status.ContainerStatuses[0].RestartCount != 0 {
 				t.Errorf("%s: %+v", p.Name, p.Status)
 			}
 		}
@@ -109,7 +109,7 @@ func TestShutdownIsShort(t *testing.T) {
 		h.Apply(named("web", ""))
 		h.Apply(named("critical", "priorityClassName: system-node-critical"))
 		done := h.ShutDown()
-		h.After(2 * wiring.ExitPollInterval)
+		h.After(2 * agent.ExitPollInterval)
 		if !ended(done) || len(h.Running()) != 0 {
 			t.Errorf("it goes on, %d run", len(h.Running()))
 		}
@@ -118,7 +118,7 @@ func TestShutdownIsShort(t *testing.T) {
 		h.Apply(named("web", ""))
 		h.Fake.SetHang("signal", true)
 		done := h.ShutDown()
-		h.After(priority.ShutdownGrace + wiring.KillTimeout + wiring.ExitPollInterval)
+		h.After(priority.ShutdownGrace + agent.KillTimeout + agent.ExitPollInterval)
 		if !ended(done) {
 			t.Error("it goes on for ever")
 		}

@@ -13,10 +13,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 )
 
 const (
@@ -184,7 +184,7 @@ func TestCriticalPodIsEvictedLast(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		applyWebAndShipper(h)
 		for _, p := range h.Pods() {
-			if err := os.Remove(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(p.UID), "volumes/cache")); err != nil {
+			if err := os.Remove(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(p.UID), "volumes/cache")); err != nil {
 				t.Fatal(err)
 			}
 		}

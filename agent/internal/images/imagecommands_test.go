@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime/runtimetest"
 )
@@ -67,7 +67,7 @@ func TestImportForTheFleet(t *testing.T) {
 		if n := tags.Asked("busybox:3"); n != 0 {
 			t.Errorf("the registry was asked %d times", n)
 		}
-		list, err := (&wiring.Backend{Loop: f.Hosts[1].Loop}).Images(t.Context())
+		list, err := (&agent.Backend{Loop: f.Hosts[1].Loop}).Images(t.Context())
 		if err != nil || len(list) != 1 || list[0].Digest != runtimetest.Digest("busybox:3", "c") || len(list[0].Running) != 3 || len(list[0].Lacking) > 0 {
 			t.Errorf("%+v, %v", list, err)
 		}
@@ -77,7 +77,7 @@ func TestImportForTheFleet(t *testing.T) {
 // An image that one host has, of several that need it, is at risk while no registry delivers it.
 func TestImagesAtRisk(t *testing.T) {
 	agenttest.WithTags(t, 3, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
-		b := &wiring.Backend{Loop: f.Hosts[2].Loop, Runtime: f.Hosts[2].Fake}
+		b := &agent.Backend{Loop: f.Hosts[2].Loop, Runtime: f.Hosts[2].Fake}
 		atRisk := func() string {
 			t.Helper()
 			list, err := b.ImagesAtRisk(t.Context())

@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/runtime"
 )
@@ -27,7 +27,7 @@ func TestImagesPinned(t *testing.T) {
 		h.Apply(strings.ReplaceAll(agenttest.WebOf("away:1", "nodeSelector: {disktype: hdd}"), "web", "away"))
 		h.Fake.Take()
 		h.Fake.SetCollection(runtime.ImageCollection{Wanted: 10, Freed: 12, Removed: []string{"old:1", "old:2"}})
-		h.After(wiring.ImageGCInterval)
+		h.After(agent.ImageGCInterval)
 		if got := agenttest.Collections(h.Fake.Take()); !slices.Equal(got, []string{"web:2 web:2@sha256:1 web:3 web:3@sha256:1"}) {
 			t.Errorf("%q", got)
 		}
@@ -38,12 +38,12 @@ func TestImagesPinned(t *testing.T) {
 		for _, image := range []string{"web:4", "web:5"} {
 			h.Apply(strings.Replace(agenttest.WebOf(image, ""), "  selector:", "  updateStrategy: {type: OnDelete}\n  selector:", 1))
 		}
-		h.After(wiring.ImageGCInterval)
+		h.After(agent.ImageGCInterval)
 		if got := agenttest.Collections(h.Fake.Take()); !slices.Equal(got, []string{"web:3 web:3@sha256:1 web:4 web:4@sha256:1 web:5 web:5@sha256:1"}) {
 			t.Errorf("with OnDelete: %q", got)
 		}
 		h.Fake.SetDown(true)
-		h.After(wiring.ImageGCInterval)
+		h.After(agent.ImageGCInterval)
 		if got := agenttest.Collections(h.Fake.Take()); got != nil {
 			t.Errorf("without containerd: %q", got)
 		}
@@ -64,18 +64,18 @@ func TestImagesPinned(t *testing.T) {
 func TestImageGCEvents(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		h.Fake.SetFail("collect", errors.New("cannot remove image old:1: read-only file system"))
-		h.After(wiring.ImageGCInterval)
+		h.After(agent.ImageGCInterval)
 		if got := h.EventsOf("ImageGCFailed"); got != nil {
 			t.Errorf("after the first failure: %q", got)
 		}
-		h.After(wiring.ImageGCInterval)
+		h.After(agent.ImageGCInterval)
 		if got := h.EventsOf("ImageGCFailed"); len(got) != 1 || !strings.Contains(got[0], "read-only") {
 			t.Errorf("after the second failure: %q", got)
 		}
 		h.ExpectCondition(condition.ImageGCFailed.Type, "read-only")
 		h.Fake.SetFail("collect", nil)
 		h.Fake.SetCollection(runtime.ImageCollection{Wanted: 100, Freed: 7, UsedPercent: 91, Capacity: 27 << 30})
-		h.After(wiring.ImageGCInterval)
+		h.After(agent.ImageGCInterval)
 		h.ExpectCondition(condition.ImageGCFailed.Type, "")
 		want := "Insufficient free disk space on the node's image filesystem (91% of 27.0 GiB used). Failed to free sufficient space by deleting unused images (freed 7 bytes)."
 		if got := h.EventsOf("FreeDiskSpaceFailed"); len(got) != 1 || !strings.HasPrefix(got[0], want) {

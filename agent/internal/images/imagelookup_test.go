@@ -12,12 +12,12 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/images/tags"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -380,7 +380,7 @@ func TestFirstHostAsksAtOnce(t *testing.T) {
 func TestImagePullDoesNotFallBack(t *testing.T) {
 	agenttest.WithTags(t, 1, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
 		h := f.Hosts[0]
-		b := &wiring.Backend{Loop: h.Loop, Runtime: h.Fake}
+		b := &agent.Backend{Loop: h.Loop, Runtime: h.Fake}
 		stale := runtimetest.Digest(agenttest.Latest, "stale")
 		h.Fake.SetPresent(agenttest.Latest, stale)
 		tags.SetAway(true)

@@ -10,6 +10,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/images/tags"
@@ -17,7 +18,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/store/conflicts"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
@@ -33,7 +33,7 @@ func put(h *agenttest.FleetHost, text string) {
 		_, exists := h.Loop.Cache.Get(objects.Resources[ref.Kind], ref.Namespace, ref.Name)
 		manifest.Default(o)
 		w := cache.Write{Resource: objects.Resources[ref.Kind], Namespace: ref.Namespace, Name: ref.Name, Object: o, Create: !exists, Author: "tester"}
-		if _, err := (&wiring.Backend{Loop: h.Loop}).Write(h.T.Context(), w); err != nil {
+		if _, err := (&agent.Backend{Loop: h.Loop}).Write(h.T.Context(), w); err != nil {
 			h.T.Fatalf("%s: %v", ref, err)
 		}
 	}
@@ -102,7 +102,7 @@ func TestAnImageThatIsPresent(t *testing.T) {
 		if e := f.Hosts[1].EventsOf("ImagesResolved"); len(e) > 0 {
 			t.Errorf("what was known at once is told as news: %q", e)
 		}
-		why, err := (&wiring.Backend{Loop: f.Hosts[2].Loop}).Why(t.Context(), agenttest.Web)
+		why, err := (&agent.Backend{Loop: f.Hosts[2].Loop}).Why(t.Context(), agenttest.Web)
 		if err != nil || !slices.Equal(why.Images, []whyinfo.Image{{Reference: "busybox:1", Digest: ours}}) {
 			t.Errorf("%+v, %v", why, err)
 		}

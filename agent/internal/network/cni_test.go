@@ -9,9 +9,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/specs"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/testkit/simtest"
@@ -45,7 +45,7 @@ func TestPodWaitsForTheCNI(t *testing.T) {
 		}
 		h.Fake.SetFail("network", nil)
 		h.After(3 * time.Second)
-		if p, shown := h.OnlyPod(), h.ComplaintOf(condition.PodNetworkNotReady.Type); !wiring.PodReady(p) || shown != "" {
+		if p, shown := h.OnlyPod(), h.ComplaintOf(condition.PodNetworkNotReady.Type); !agent.PodReady(p) || shown != "" {
 			t.Errorf("the condition is %q, the pod %+v", shown, p.Status)
 		}
 	})
@@ -63,10 +63,10 @@ func TestUpdateKeepsThePodWithoutTheCNI(t *testing.T) {
 			t.Fatalf("the warm pod is %+v", warm)
 		}
 		h.Fake.SetFail("network", errors.New("net.d is empty"))
-		h.After(2 * wiring.CNIInterval)
+		h.After(2 * agent.CNIInterval)
 		h.Apply(onPodNetwork(agenttest.WebOf("busybox:2", "")))
 		h.After(10 * time.Second)
-		if p, warm := h.OnlyPod(), h.OnlyWarm(); p.UID != old.UID || !wiring.PodReady(p) || !strings.Contains(warm.Trouble, "net.d is empty") {
+		if p, warm := h.OnlyPod(), h.OnlyWarm(); p.UID != old.UID || !agent.PodReady(p) || !strings.Contains(warm.Trouble, "net.d is empty") {
 			t.Errorf("the pod is %+v, the warm pod %+v", p.Status, warm)
 		}
 	})

@@ -14,14 +14,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/cache"
-	"github.com/picketd/picket/agent/internal/wiring"
 )
 
 // storyAPI is a host's API on its socket, where the edits of a history arrive as kubectl sends them.
 type storyAPI struct {
-	*wiring.Backend
+	*agent.Backend
 	client *http.Client
 	writes chan func()
 	author string       // all who call through a socket are one user: the history says who it is
@@ -47,7 +47,7 @@ func (a *storyAPI) Write(_ context.Context, w cache.Write) (written cache.Object
 }
 
 func (s *story) serve(h *storyHost) {
-	a := &storyAPI{Backend: &wiring.Backend{Loop: h.loop}, writes: make(chan func())}
+	a := &storyAPI{Backend: &agent.Backend{Loop: h.loop}, writes: make(chan func())}
 	server, err := api.New(api.Options{Cache: h.loop.Cache, Backend: a, NodeName: h.cfg.Node.Name})
 	s.must(err)
 	socket := filepath.Join(h.cfg.DataDir, "api")

@@ -21,6 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
@@ -28,7 +29,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/pki"
@@ -86,8 +86,8 @@ type story struct {
 }
 
 type storyHost struct {
-	cfg  wiring.Config
-	loop *wiring.Loop
+	cfg  agent.Config
+	loop *agent.Loop
 	api  *storyAPI
 	end  func()
 }
@@ -130,12 +130,12 @@ func (s *story) decoded(text string) manifest.Object {
 }
 
 func (s *story) start(name string) *storyHost {
-	cfg := wiring.DefaultConfig()
+	cfg := agent.DefaultConfig()
 	dir := filepath.Join(s.dir, fmt.Sprint(s.seed), name)
 	cfg.Node.Name, cfg.DataDir, cfg.RunDir, cfg.File = name, dir, filepath.Join(dir, "run"), "/etc/picket/picketd.yaml"
-	cfg.Runtime.PodLogs, cfg.Runtime.ContainerLogs, cfg.API.PKI, wiring.AddressOf(&cfg).IP = dir, dir, s.certificate(name), "10.0.0.1"
+	cfg.Runtime.PodLogs, cfg.Runtime.ContainerLogs, cfg.API.PKI, agent.AddressOf(&cfg).IP = dir, dir, s.certificate(name), "10.0.0.1"
 	cfg.FillIn(name, func(string) bool { return false })
-	s.must(os.MkdirAll(wiring.DataDir(cfg.DataDir).PodsDir(), 0o700))
+	s.must(os.MkdirAll(agent.DataDir(cfg.DataDir).PodsDir(), 0o700))
 	h := &storyHost{cfg: cfg}
 	s.open(h)
 	return h
@@ -157,16 +157,16 @@ func (hs *histories) certificate(name string) string {
 
 func (s *story) open(h *storyHost) {
 	log := slog.New(slog.DiscardHandler)
-	trust, err := wiring.NewTrust(h.cfg, log)
+	trust, err := agent.NewTrust(h.cfg, log)
 	s.must(err)
-	db, err := wiring.OpenStateFile(&h.cfg, trust)
+	db, err := agent.OpenStateFile(&h.cfg, trust)
 	s.must(err)
 	db.NoSync = true
 	clock := func() time.Time { return s.now }
-	f, err := wiring.OpenFleet(h.cfg, log, db, trust.Identity, clock)
+	f, err := agent.OpenFleet(h.cfg, log, db, trust.Identity, clock)
 	s.must(err)
 	f.RaiseLevel(fleetlevel.Known)
-	h.loop, err = wiring.NewLoop(h.cfg, log, db, runtimetest.NewFake(), f)
+	h.loop, err = agent.NewLoop(h.cfg, log, db, runtimetest.NewFake(), f)
 	s.must(err)
 	h.loop.Now, h.loop.Events.Now = clock, clock
 	s.serve(h)
@@ -179,7 +179,7 @@ func (s *story) open(h *storyHost) {
 	}
 }
 
-func eventsIn(l *wiring.Loop) []string {
+func eventsIn(l *agent.Loop) []string {
 	var told []string
 	for _, e := range core.ListCached[*corev1.Event](l.Env, events.Resource) {
 		if e.Reason == "Overwritten" {

@@ -11,10 +11,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -84,7 +84,7 @@ func TestRaiseTheFleetAtOnce(t *testing.T) {
 
 // holdComparisons makes a host answer no comparison until release is closed, from its next start on. Pushed changes still arrive.
 func holdComparisons(h *agenttest.FleetHost, release <-chan struct{}) {
-	h.PeerHandler = func(a *wiring.Agent) http.Handler {
+	h.PeerHandler = func(a *agent.Agent) http.Handler {
 		next := a.PeerHandler()
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == cluster.PeerPath+"compare" {

@@ -9,12 +9,12 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/manifest"
 )
@@ -46,7 +46,7 @@ func TestDeletedNamespaceEndsWithItsPods(t *testing.T) {
 		}
 		f.Within(10*time.Second, "the other host shows its pod", func() bool {
 			o, ok := one.Loop.Cache.Get(pods.Resource, "lab", "look")
-			return ok && wiring.PodReady(o.(*corev1.Pod))
+			return ok && agent.PodReady(o.(*corev1.Pod))
 		})
 		two.Fake.SetDeaf("look-0") // it takes its grace period
 		if err := one.Delete(objects.Resources[manifest.KindNamespace], "", "lab"); err != nil {

@@ -17,11 +17,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/agent/internal/store/archive"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/plan/daemonset"
@@ -195,7 +195,7 @@ func TestDamagedMemory(t *testing.T) {
 		h.Stop()
 		h.Boot()
 		h.After(time.Minute)
-		if after := h.OnlyPod(); after.UID != before.UID || !wiring.PodReady(after) {
+		if after := h.OnlyPod(); after.UID != before.UID || !agent.PodReady(after) {
 			t.Errorf("pod %s is %s: %+v", before.UID, after.UID, after.Status)
 		}
 		if log := h.Log.String(); !strings.Contains(log, "are damaged") || !strings.Contains(log, "default/web") {
@@ -215,7 +215,7 @@ func TestRecordsOfANewerPicketd(t *testing.T) {
 			agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 				h.Apply(agenttest.WebOf("busybox", ""))
 				h.After(time.Minute)
-				ran, path := h.Running(), filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(h.OnlyPod().UID)+".json")
+				ran, path := h.Running(), filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(h.OnlyPod().UID)+".json")
 				h.Stop()
 				b, err := os.ReadFile(path)
 				if err != nil {
@@ -241,7 +241,7 @@ func TestRecordsOfANewerPicketd(t *testing.T) {
 				if told := h.EventsOf("NewerFormat"); len(told) != 1 || !strings.Contains(told[0], path) {
 					t.Errorf("told is %q", told)
 				}
-				if aside, _ := filepath.Glob(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), "*.corrupt")); len(aside) > 0 {
+				if aside, _ := filepath.Glob(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), "*.corrupt")); len(aside) > 0 {
 					t.Errorf("set aside is %q", aside)
 				}
 			})

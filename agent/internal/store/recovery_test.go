@@ -19,12 +19,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/quota"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/join"
@@ -179,7 +179,7 @@ func TestASingleHostRecoversFromItsSnapshot(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.WithQuickFleet(t, 0, func(t *testing.T, f *agenttest.QuickFleet) {
-				h, path := f.Door, wiring.DataDir(f.Door.Config.DataDir).StatePath()
+				h, path := f.Door, agent.DataDir(f.Door.Config.DataDir).StatePath()
 				older := agenttest.ReadText(t, path)
 				h.Apply(agenttest.WebWithSecret("busybox:2"))
 				f.Must(h.ChangeNode(func(n *corev1.Node) { n.Labels["rack"] = "r7" }))
@@ -328,7 +328,7 @@ func TestLoopDuringASnapshotAtTheLimits(t *testing.T) {
 	longtest.SkipUnlessSoak(t)
 	h := agenttest.NewHost(t)
 	h.Config.Logger = slog.New(slog.DiscardHandler)
-	a, err := wiring.NewOn(h.Config, h.PlatformOn(clustertest.NewNetwork(1).Host("host-01")))
+	a, err := agent.NewOn(h.Config, h.PlatformOn(clustertest.NewNetwork(1).Host("host-01")))
 	agenttest.MustSucceed(t, err)
 	defer a.CleanUps.Run(a.Log)
 	var writes []cluster.Write
@@ -375,7 +375,7 @@ func TestASecondRecoveryBeforeTheDoorMeetsItsHosts(t *testing.T) {
 		}
 		h.After(time.Minute)
 		f.Net.Partition([]string{"host-01"}, []string{"host-02"})
-		h.RestartAfter(func() error { return os.Remove(wiring.DataDir(h.Config.DataDir).StatePath()) })
+		h.RestartAfter(func() error { return os.Remove(agent.DataDir(h.Config.DataDir).StatePath()) })
 		expectMissing(h.Host, losses.Request{}, "")
 		f.Net.Heal()
 		h.After(2 * time.Minute)

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/sys/file"
@@ -46,7 +46,7 @@ func restart(h *agenttest.Host, change func(key string)) {
 	h.T.Helper()
 	ran := h.Running()
 	h.Stop()
-	change(wiring.GeneratedStateKey(h.Config))
+	change(agent.GeneratedStateKey(h.Config))
 	h.Boot()
 	h.After(time.Minute)
 	if now := h.Running(); len(ran) != 1 || len(now) != 1 || now[0].ID != ran[0].ID {
@@ -69,7 +69,7 @@ func TestSecretsAreEncryptedInTheState(t *testing.T) {
 		if showsLogin(h) {
 			t.Error("the Secret is readable in a file")
 		}
-		if told := h.EventsOf("StateKeyMade"); len(told) != 1 || !strings.Contains(told[0], wiring.GeneratedStateKey(h.Config)) {
+		if told := h.EventsOf("StateKeyMade"); len(told) != 1 || !strings.Contains(told[0], agent.GeneratedStateKey(h.Config)) {
 			t.Errorf("about the key is told: %q", told)
 		}
 		restart(h, func(string) {})
@@ -90,7 +90,7 @@ func TestALostStateKey(t *testing.T) {
 			}
 		})
 		said := h.ComplaintOf(condition.SecretsLocked.Type)
-		for _, want := range []string{"Secret/default/login", wiring.GeneratedStateKey(h.Config), strings.Fields(strings.Split(string(old), "# ")[2])[0]} {
+		for _, want := range []string{"Secret/default/login", agent.GeneratedStateKey(h.Config), strings.Fields(strings.Split(string(old), "# ")[2])[0]} {
 			if !strings.Contains(said, strings.TrimSuffix(want, ",")) {
 				t.Errorf("%q does not name %s", said, want)
 			}
@@ -139,10 +139,10 @@ func TestAStateKeyIsReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLogin(t, func(t *testing.T, h *agenttest.Host) {
-				former := agenttest.MustRead(t, wiring.GeneratedStateKey(h.Config))
+				former := agenttest.MustRead(t, agent.GeneratedStateKey(h.Config))
 				restart(h, func(key string) { replace(t, h, key) })
 				h.After(time.Minute)
-				if told := h.EventsOf("StateKeyReplaced"); !hasLogin(h) || len(told) != 1 || !strings.Contains(told[0], " in "+wiring.GeneratedStateKey(h.Config)) {
+				if told := h.EventsOf("StateKeyReplaced"); !hasLogin(h) || len(told) != 1 || !strings.Contains(told[0], " in "+agent.GeneratedStateKey(h.Config)) {
 					t.Errorf("told is %q", told)
 				}
 				restart(h, func(key string) {
@@ -152,7 +152,7 @@ func TestAStateKeyIsReplaced(t *testing.T) {
 						t.Fatal(err)
 					}
 				})
-				if !hasLogin(h) || file.Exists(wiring.GeneratedStateKey(h.Config)) != (name == "in its file") {
+				if !hasLogin(h) || file.Exists(agent.GeneratedStateKey(h.Config)) != (name == "in its file") {
 					t.Error("without the former key the Secret is gone, or another key was made")
 				}
 			})
@@ -183,7 +183,7 @@ func TestAStateKeyIsLostInAFleet(t *testing.T) {
 		one.Apply(agenttest.LoginOf)
 		f.Within(time.Minute, "both have it", func() bool { return hasLogin(f.Hosts[1].Host) })
 		one.Kill()
-		if err := os.Remove(wiring.GeneratedStateKey(one.Config)); err != nil {
+		if err := os.Remove(agent.GeneratedStateKey(one.Config)); err != nil {
 			t.Fatal(err)
 		}
 		one.Boot()
@@ -199,16 +199,16 @@ func TestEncryptedSecretsGoIntoAFleet(t *testing.T) {
 		h.Host.Boot()
 		h.Apply(agenttest.LoginOf)
 		h.Stop()
-		key := agenttest.MustRead(t, wiring.GeneratedStateKey(h.Config))
+		key := agenttest.MustRead(t, agent.GeneratedStateKey(h.Config))
 		h.Certify(true)
 		f.Hosts = append(f.Hosts, h)
-		agenttest.MustWrite(t, wiring.GeneratedStateKey(h.Config), newStateKey(t), 0o600)
+		agenttest.MustWrite(t, agent.GeneratedStateKey(h.Config), newStateKey(t), 0o600)
 		h.Boot()
 		f.Within(5*time.Minute, "it names what is locked", func() bool {
 			return slices.ContainsFunc(h.EventsOf("NotTakenAlong"), func(text string) bool { return strings.Contains(text, "Secret/default/login") })
 		})
 		h.Kill()
-		agenttest.MustWrite(t, wiring.GeneratedStateKey(h.Config), append(newStateKey(t), key...), 0o600)
+		agenttest.MustWrite(t, agent.GeneratedStateKey(h.Config), append(newStateKey(t), key...), 0o600)
 		h.Boot()
 		f.Within(5*time.Minute, "the fleet has it", func() bool { return hasLogin(f.Hosts[0].Host) })
 	})

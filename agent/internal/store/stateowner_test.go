@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/runtime"
@@ -21,18 +21,18 @@ import (
 
 func TestStateBelongsToOneFleet(t *testing.T) {
 	cfg := agenttest.NewHost(t).Config
-	if err := os.MkdirAll(wiring.DataDir(cfg.DataDir).PodsDir(), 0o700); err != nil {
+	if err := os.MkdirAll(agent.DataDir(cfg.DataDir).PodsDir(), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	one, two, three := agenttest.NewAuthority(t), agenttest.NewAuthority(t), agenttest.NewAuthority(t)
 	// open says what is in the store, and puts something into an empty one.
-	open := func(cfg wiring.Config, content string) (found, told string) {
+	open := func(cfg agent.Config, content string) (found, told string) {
 		t.Helper()
-		trust, err := wiring.NewTrust(cfg, slog.New(slog.DiscardHandler))
+		trust, err := agent.NewTrust(cfg, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
-		db, err := wiring.OpenStateFile(&cfg, trust)
+		db, err := agent.OpenStateFile(&cfg, trust)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,10 +7,10 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 )
 
 // While pods crash on a busy host, the status changes during every attempt of the write that would correct them.
@@ -30,7 +30,7 @@ func TestAWriteThatWaitsForTheLoopIgnoresChangesOfTheStatus(t *testing.T) {
 			tt.change(theirs)
 			if err := h.Loop.Do(t.Context(), func() error {
 				go func() {
-					_, err := (&wiring.Backend{Loop: h.Loop}).Write(t.Context(), cache.Write{
+					_, err := (&agent.Backend{Loop: h.Loop}).Write(t.Context(), cache.Write{
 						Resource: objects.ResourceDaemonSets, Namespace: mine.Namespace, Name: mine.Name, Object: mine, ResourceVersion: mine.ResourceVersion,
 					})
 					result <- err

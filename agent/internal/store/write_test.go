@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
@@ -84,7 +84,7 @@ func TestFieldsOfANewerRelease(t *testing.T) {
 			return agenttest.InLoop(h, func() uint { return h.Loop.Hosts.Nodes["host-02"].Report.Level }) > 0
 		})
 		newer := func() *api.Newer {
-			n, err := (&wiring.Backend{Loop: h.Loop}).NewerHosts(t.Context(), objects.ResourceDaemonSets, "default", "web")
+			n, err := (&agent.Backend{Loop: h.Loop}).NewerHosts(t.Context(), objects.ResourceDaemonSets, "default", "web")
 			if err != nil || n == nil {
 				t.Fatalf("%v, %v", n, err)
 			}

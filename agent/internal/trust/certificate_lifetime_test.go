@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/join"
 	"github.com/picketd/picket/internal/pki"
@@ -124,7 +124,7 @@ func TestRenewedCertificatesSurvive(t *testing.T) {
 	agenttest.WithQuickFleet(t, 1, func(t *testing.T, f *agenttest.QuickFleet) {
 		skip(f, 320*agenttest.OneDay, f.Hosts...)
 		skip(f, 100*agenttest.OneDay, f.Hosts...)
-		valid, path := f.Door.Leaf(), wiring.DataDir(f.Door.Config.DataDir).RenewedCert()
+		valid, path := f.Door.Leaf(), agent.DataDir(f.Door.Config.DataDir).RenewedCert()
 		before := agenttest.ReadText(t, path)
 		wrongClock(f.Door, time.Until(valid.NotAfter)-agenttest.OneDay, 15*time.Second)
 		if agenttest.ReadText(t, path) == before || !f.Door.Leaf().Equal(valid) {
@@ -175,7 +175,7 @@ func TestAJobReachesAHostWhoseClockIsAhead(t *testing.T) {
 		ahead, jobs := f.Hosts[2], agenttest.NewJobFleet(f.Fleet)
 		ahead.RestartAfter(func() error { // as if it had joined with that clock
 			ahead.ClockOffset.Store(int64(2 * time.Hour))
-			return os.Remove(wiring.DataDir(ahead.Config.DataDir).StatePath())
+			return os.Remove(agent.DataDir(ahead.Config.DataDir).StatePath())
 		})
 		f.Door.AwaitStatus(`^ClockSkewed \[host-03\]: this host's clock is 120m ahead of the other hosts => timedatectl.*\n$`)
 		if offset := ahead.Loop.Fleet.MetricsSnapshot().ClockOffset; offset.Round(time.Minute) != 2*time.Hour {

@@ -8,10 +8,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/manifest"
@@ -269,7 +269,7 @@ func TestRenewedEphemeralHostIsNotForgotten(t *testing.T) {
 		}
 		f.SkipTime(6 * agenttest.OneDay)
 		first := spot.Leaf()
-		time.Sleep(wiring.RenewalInterval + time.Minute)
+		time.Sleep(agent.RenewalInterval + time.Minute)
 		f.SkipTime(time.Until(first.NotAfter.Add(2 * agenttest.OneDay)))
 		time.Sleep(2 * time.Minute)
 		expectFleetOf(f, 2, time.Minute)

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
@@ -195,7 +195,7 @@ func TestManagedHostsFollowRotations(t *testing.T) {
 			t.Errorf("containers were restarted: %v, then %v", containers, now)
 		}
 		for _, h := range f.Hosts {
-			if aside, _ := filepath.Glob(wiring.DataDir(h.Config.DataDir).StatePath() + ".*"); len(aside) > 0 {
+			if aside, _ := filepath.Glob(agent.DataDir(h.Config.DataDir).StatePath() + ".*"); len(aside) > 0 {
 				t.Errorf("the state was archived: %v", aside)
 			}
 		}

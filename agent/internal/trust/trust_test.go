@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/testkit/simtest"
@@ -20,20 +20,20 @@ import (
 func TestAStartWithSpoiltCertificates(t *testing.T) {
 	simtest.RunHosts(t, func(t *testing.T) {
 		cfg := agenttest.NewHost(t).Config
-		if err := os.MkdirAll(wiring.DataDir(cfg.DataDir).PodsDir(), 0o700); err != nil {
+		if err := os.MkdirAll(agent.DataDir(cfg.DataDir).PodsDir(), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		fleet := agenttest.NewAuthority(t)
 		agenttest.Certify(t, cfg, fleet)
-		start := func() *wiring.Trust {
+		start := func() *agent.Trust {
 			t.Helper()
-			tr, err := wiring.NewTrust(cfg, slog.New(slog.DiscardHandler))
+			tr, err := agent.NewTrust(cfg, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
 			}
 			return tr
 		}
-		complaint := func(tr *wiring.Trust) (text string) {
+		complaint := func(tr *agent.Trust) (text string) {
 			time.Sleep(2 * time.Second) // the files are looked at once a second
 			tr.Identity()
 			_, text = tr.CheckCertificates()
@@ -89,7 +89,7 @@ func TestAStartWithSpoiltCertificates(t *testing.T) {
 func TestACertificateThatRunsOut(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		agenttest.Certify(t, h.Config, agenttest.NewAuthority(t))
-		tr, err := wiring.NewTrust(h.Config, slog.New(slog.DiscardHandler))
+		tr, err := agent.NewTrust(h.Config, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -106,7 +106,7 @@ func TestACertificateThatRunsOut(t *testing.T) {
 
 // A host that joins a fleet has no kubeconfig of its own authority any more: it would be refused. By itself again, the host makes one.
 func TestKubeconfigOfAHostByItself(t *testing.T) {
-	cfg := wiring.DefaultConfig()
+	cfg := agent.DefaultConfig()
 	cfg.Node.Name, cfg.DataDir, cfg.API.PKI, cfg.API.Listen = "host-01", t.TempDir(), t.TempDir(), "127.0.0.1:9746"
 	certified := filepath.Join(cfg.API.PKI, pki.FileHost)
 	for _, inFleet := range []bool{false, true, false} {
@@ -115,10 +115,10 @@ func TestKubeconfigOfAHostByItself(t *testing.T) {
 		} else if err := os.RemoveAll(certified); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := wiring.NewTrust(cfg, slog.New(slog.DiscardHandler)); err != nil {
+		if _, err := agent.NewTrust(cfg, slog.New(slog.DiscardHandler)); err != nil {
 			t.Fatal(err)
 		}
-		if there := file.Exists(wiring.DataDir(cfg.DataDir).OwnKubeconfig()); there == inFleet {
+		if there := file.Exists(agent.DataDir(cfg.DataDir).OwnKubeconfig()); there == inFleet {
 			t.Errorf("in a fleet: %v, a kubeconfig: %v", inFleet, there)
 		}
 	}

@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/signer"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/pki"
@@ -161,7 +161,7 @@ func TestRevokedByAClockThatIsAhead(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		began, from := time.Now(), "issued after "+ahead.Format(time.RFC3339)
-		done, err := (&wiring.Backend{Loop: one.Loop}).Revoke(t.Context(), api.Revocation{User: "ana"})
+		done, err := (&agent.Backend{Loop: one.Loop}).Revoke(t.Context(), api.Revocation{User: "ana"})
 		if err != nil || !strings.Contains(done, from) || time.Since(began) > 2*time.Second {
 			t.Errorf("after %s: %q, %v", time.Since(began), done, err)
 		}

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/internal/workload/rollout"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/pki"
@@ -106,7 +106,7 @@ func TestCausesOfFailures(t *testing.T) {
 func TestCauseWithoutAnAnswerFromTheHost(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithLateFleet(t, func(_ *testing.T, f *agenttest.LateFleet) {
-		f.Canary.PeerHandler = func(a *wiring.Agent) http.Handler {
+		f.Canary.PeerHandler = func(a *agent.Agent) http.Handler {
 			mux := http.NewServeMux()
 			mux.Handle("/", a.PeerHandler())
 			mux.HandleFunc(string(rollout.PathCause), func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })

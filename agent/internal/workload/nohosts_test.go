@@ -6,8 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
@@ -17,7 +17,7 @@ func TestWhyExplainsADaemonSetWithoutHosts(t *testing.T) {
 		expect := func(message, command string) {
 			t.Helper()
 			time.Sleep(time.Minute)
-			why, err := (&wiring.Backend{Loop: one.Loop}).Why(t.Context(), agenttest.Web)
+			why, err := (&agent.Backend{Loop: one.Loop}).Why(t.Context(), agenttest.Web)
 			if err != nil {
 				t.Fatal(err)
 			}

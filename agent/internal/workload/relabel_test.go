@@ -12,9 +12,9 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/specs"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -211,7 +211,7 @@ func TestRelabelingSurvivesFaults(t *testing.T) {
 				t.Fatalf("%s: the pod has revision %s, want %s; containers %+v, want revision %s", step, got, ofPod, running, ofContainer)
 			}
 		}
-		blocked := filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(p.UID)+".json.new")
+		blocked := filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(p.UID)+".json.new")
 		agenttest.MustSucceed(t, os.MkdirAll(filepath.Join(blocked, "entry"), 0o700))
 		h.Fake.SetFail("label ", errors.New("containerd fails"))
 		next := withPodAnnotations(agenttest.WebOf("busybox:1", ""), imagesByHost("host-02", "busybox:2"))

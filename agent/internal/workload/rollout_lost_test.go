@@ -12,12 +12,12 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/signer"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -180,7 +180,7 @@ func TestAnUpdateEndsBesideADeadHost(t *testing.T) {
 			t.Errorf("the host that joined reports %+v", own)
 		}
 		f.Within(time.Minute, "picket why names the dead host", func() bool {
-			why, err := (&wiring.Backend{Loop: door.Loop}).Why(t.Context(), agenttest.Web)
+			why, err := (&agent.Backend{Loop: door.Loop}).Why(t.Context(), agenttest.Web)
 			return err == nil && strings.HasPrefix(why.Rollout.Command, "picket delete node host-01  #")
 		})
 		if err := door.Delete(nodes.Resource, "", "host-01"); err != nil {
@@ -292,7 +292,7 @@ func TestAPowerCutInAnUpdate(t *testing.T) {
 		if why := f.Hosts[1].Own().Reason; !strings.Contains(why, "picket delete node") {
 			t.Errorf("it says %q", why)
 		}
-		why, err := (&wiring.Backend{Loop: f.Hosts[1].Loop}).Why(t.Context(), agenttest.Web)
+		why, err := (&agent.Backend{Loop: f.Hosts[1].Loop}).Why(t.Context(), agenttest.Web)
 		if err != nil || !strings.HasPrefix(why.Rollout.Command, "picket delete node host-04  #") {
 			t.Fatalf("%v: %+v", err, why.Rollout)
 		}
@@ -351,7 +351,7 @@ func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 			})
 		})
 		_ = last.Do(func() error {
-			last.Loop.LocalPods.Pods.Records.Dir = wiring.DataDir(last.Config.DataDir).PodsDir()
+			last.Loop.LocalPods.Pods.Records.Dir = agent.DataDir(last.Config.DataDir).PodsDir()
 			delete(last.Loop.LocalPods.Strays, "stray")
 			return nil
 		})
@@ -375,7 +375,7 @@ func TestAHostThatReturnsAndCannotSaySo(t *testing.T) {
 				h.Loop.LocalPods.Strays["stray"], h.Loop.LocalPods.Pods.Records.Dir = h.Fake.List(), "/dev/null"
 			},
 			func(h *agenttest.FleetHost) {
-				h.Loop.LocalPods.Pods.Records.Dir = wiring.DataDir(h.Config.DataDir).PodsDir()
+				h.Loop.LocalPods.Pods.Records.Dir = agent.DataDir(h.Config.DataDir).PodsDir()
 				delete(h.Loop.LocalPods.Strays, "stray")
 			}, false,
 		},
@@ -468,7 +468,7 @@ func TestADiskThatFailsBeforeATurn(t *testing.T) {
 			return func() { _ = h.Do(func() error { h.Loop.State.DB = db; return nil }) }
 		},
 		"record": func(h *agenttest.FleetHost) func() {
-			inTheWay := filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(h.OwnPod().UID)+".json.new")
+			inTheWay := filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(h.OwnPod().UID)+".json.new")
 			if err := os.Mkdir(inTheWay, 0o700); err != nil {
 				h.T.Fatal(err)
 			}

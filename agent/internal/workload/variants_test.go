@@ -16,12 +16,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/fleet"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/hostlabels"
 	"github.com/picketd/picket/internal/spec/overrides"
@@ -71,7 +71,7 @@ func TestPodKeepsItsOrigin(t *testing.T) {
 			{"an agent restart", func() { h.Stop(); h.Boot() }},
 			{"the loss of its record", func() {
 				h.Stop()
-				if err := os.Remove(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(uid)+".json")); err != nil {
+				if err := os.Remove(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(uid)+".json")); err != nil {
 					t.Fatal(err)
 				}
 				h.Boot()
@@ -186,7 +186,7 @@ func TestLabelsAndAnnotationsOnlyChooseAnOverride(t *testing.T) {
 		h.Fake.Exit(h.Running()[0].ID, 1)
 		h.After(time.Minute)
 		h.Stop()
-		if err := os.Remove(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(h.OnlyPod().UID)+".json")); err != nil {
+		if err := os.Remove(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(h.OnlyPod().UID)+".json")); err != nil {
 			t.Fatal(err)
 		}
 		h.Boot()
@@ -276,7 +276,7 @@ func TestOtherHostsShowTheVariants(t *testing.T) {
 		labelHost(f, "host-02", "gpu", "false")
 		labelHost(f, "host-02", "rack", "r3")
 		awaitWeb(f, "the pod is shown as it was created", func() bool {
-			why, err := (&wiring.Backend{Loop: one.Loop}).Why(t.Context(), agenttest.Web)
+			why, err := (&agent.Backend{Loop: one.Loop}).Why(t.Context(), agenttest.Web)
 			return err == nil && why.Hosts[1].LabelsChanged && why.Hosts[1].OverrideNodes == "gpu=true" && why.Hosts[2].Override == 0 && shown("r2")()
 		})
 		labelHost(f, "host-02", "gpu", "true")

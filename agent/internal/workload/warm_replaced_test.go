@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/specs"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
@@ -46,7 +46,7 @@ func TestWarmPodIsReplacedWhenTheNetworkSettingsHaveChanged(t *testing.T) {
 					h.After(time.Minute)
 					h.Act(daemonset.Action{Kind: daemonset.Delete, UID: string(old.UID)})
 					h.After(time.Minute)
-					if p := h.OnlyPod(); !wiring.PodReady(p) || p.UID == old.UID || (string(p.UID) != warm.UID) != changed || len(h.Fake.List()) != 1 {
+					if p := h.OnlyPod(); !agent.PodReady(p) || p.UID == old.UID || (string(p.UID) != warm.UID) != changed || len(h.Fake.List()) != 1 {
 						t.Errorf("pod %s (old %s, warm %s), containers %+v", p.UID, old.UID, warm.UID, h.Fake.List())
 					}
 				})
@@ -63,11 +63,11 @@ func TestPodWhoseVolumeIsDeletedIsReplaced(t *testing.T) {
 		if h.OnlyPod().UID != old.UID {
 			t.Fatal("an intact pod was replaced")
 		}
-		if err := os.Remove(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), string(old.UID), "volumes/cache")); err != nil {
+		if err := os.Remove(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), string(old.UID), "volumes/cache")); err != nil {
 			t.Fatal(err)
 		}
 		h.After(time.Minute)
-		if p, events := h.OnlyPod(), h.EventsOf("Evicted"); p.UID == old.UID || !wiring.PodReady(p) || len(events) != 1 {
+		if p, events := h.OnlyPod(), h.EventsOf("Evicted"); p.UID == old.UID || !agent.PodReady(p) || len(events) != 1 {
 			t.Errorf("pod %s (before %s), events %q", p.UID, old.UID, events)
 		}
 	})

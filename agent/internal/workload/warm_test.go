@@ -13,10 +13,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -68,7 +68,7 @@ func TestWarmHandOver(t *testing.T) {
 		created := h.Loop.Now()
 		h.After(time.Minute)
 		p := h.OnlyPod()
-		if string(p.UID) != warm.UID || !wiring.PodReady(p) || !p.CreationTimestamp.Time.Equal(created.Truncate(time.Second)) && !p.CreationTimestamp.Time.Equal(created) {
+		if string(p.UID) != warm.UID || !agent.PodReady(p) || !p.CreationTimestamp.Time.Equal(created.Truncate(time.Second)) && !p.CreationTimestamp.Time.Equal(created) {
 			t.Errorf("pod %s, created %v, %+v", p.UID, p.CreationTimestamp, p.Status)
 		}
 		if len(h.Observed().Warm) != 0 || len(h.Fake.List()) != 1 {
@@ -90,7 +90,7 @@ func TestWarmPodIsDiscarded(t *testing.T) {
 		if len(h.Fake.List()) != pods || h.PodRecords() != pods || len(h.Observed().Warm) != 0 {
 			t.Errorf("left: containers %+v, warm %+v, %d pods", h.Fake.List(), h.Observed().Warm, h.PodRecords())
 		}
-		if records, _ := filepath.Glob(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), "*.json")); len(records) != pods {
+		if records, _ := filepath.Glob(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), "*.json")); len(records) != pods {
 			t.Errorf("records %q", records)
 		}
 	}
@@ -123,7 +123,7 @@ func TestWarmPodIsDiscarded(t *testing.T) {
 		withWarm(t, func(t *testing.T, h *agenttest.Host, revision string) {
 			uid := h.OnlyWarm().UID
 			h.Stop()
-			if err := os.Remove(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), uid+".json")); err != nil {
+			if err := os.Remove(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), uid+".json")); err != nil {
 				t.Fatal(err)
 			}
 			h.Boot()
@@ -173,7 +173,7 @@ func TestWarmPodOutlivesTheAgent(t *testing.T) {
 // A record that could not be written says that the pod was never started; what runs says otherwise.
 func TestReleasedPodWhoseRecordIsOld(t *testing.T) {
 	withWarm(t, func(t *testing.T, h *agenttest.Host, revision string) {
-		record := filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), h.OnlyWarm().UID+".json")
+		record := filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), h.OnlyWarm().UID+".json")
 		warm, err := os.ReadFile(record)
 		if err != nil {
 			t.Fatal(err)
@@ -187,7 +187,7 @@ func TestReleasedPodWhoseRecordIsOld(t *testing.T) {
 		}
 		h.Boot()
 		h.After(time.Minute)
-		if p := h.OnlyPod(); p.Labels["controller-revision-hash"] != revision || !wiring.PodReady(p) || len(h.Observed().Warm) != 0 || len(h.Running()) != 1 {
+		if p := h.OnlyPod(); p.Labels["controller-revision-hash"] != revision || !agent.PodReady(p) || len(h.Observed().Warm) != 0 || len(h.Running()) != 1 {
 			t.Errorf("%+v, warm %+v", p.Status, h.Observed().Warm)
 		}
 	})

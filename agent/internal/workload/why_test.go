@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
@@ -17,7 +17,7 @@ import (
 func TestFleetWhy(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		one, two, three := f.Hosts[0], f.Hosts[1], f.Hosts[2]
-		b := &wiring.Backend{Loop: two.Loop}
+		b := &agent.Backend{Loop: two.Loop}
 		if _, err := b.Why(t.Context(), agenttest.Web); !apierrors.IsNotFound(err) {
 			t.Errorf("before there is one: %v", err)
 		}
@@ -82,7 +82,7 @@ func TestWhyOnAHostWithoutContainerd(t *testing.T) {
 		if status := first.DaemonSet("web").Status; status.UpdatedNumberScheduled != 0 {
 			t.Errorf("the status is that of the version before: %+v", status)
 		}
-		why, err := (&wiring.Backend{Loop: first.Loop}).Why(t.Context(), agenttest.Web)
+		why, err := (&agent.Backend{Loop: first.Loop}).Why(t.Context(), agenttest.Web)
 		if err != nil {
 			t.Fatal(err)
 		}

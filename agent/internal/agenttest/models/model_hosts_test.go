@@ -15,8 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
 )
@@ -60,7 +60,7 @@ func (m *modelRun) addHost(door bool) {
 	if h.Config.Prometheus.URL = m.prometheus; h.database {
 		h.Config.Node.Labels["role"] = "db"
 	}
-	h.PeerHandler = func(a *wiring.Agent) http.Handler {
+	h.PeerHandler = func(a *agent.Agent) http.Handler {
 		h.A = a
 		a.PrepareManifests(slog.New(slog.DiscardHandler))
 		return m.delayStatuses(h, a.PeerHandler())

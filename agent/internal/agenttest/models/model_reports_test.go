@@ -12,9 +12,9 @@ import (
 	kruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/kubectl/pkg/polymorphichelpers"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -57,7 +57,7 @@ func (m *modelRun) verdictsOf(ds *appsv1.DaemonSet) modelVerdicts {
 
 // modelBackend records what the fastest client reads after it has written a Secret: the DaemonSet before the loop's next round.
 type modelBackend struct {
-	*wiring.Backend
+	*agent.Backend
 	run *modelRun
 }
 

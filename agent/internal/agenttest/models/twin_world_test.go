@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/runtime"
 )
@@ -60,7 +60,7 @@ func (m *twinFleet) addHost(i int) {
 	h := &twinHost{name: agenttest.ModelHostName(i)}
 	h.GitHost = &agenttest.GitHost{FleetHost: m.Prepare(h.name, i == 0 || i == 1 && m.twoDoors)}
 	h.Config.Manifests = m.T.TempDir()
-	h.PeerHandler = func(a *wiring.Agent) http.Handler {
+	h.PeerHandler = func(a *agent.Agent) http.Handler {
 		h.A = a
 		a.PrepareManifests(slog.New(slog.DiscardHandler))
 		return a.PeerHandler()

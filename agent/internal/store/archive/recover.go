@@ -25,7 +25,7 @@ import (
 	"github.com/picketd/picket/internal/sys/file"
 )
 
-// archivedState is an archived state file, see wiring.OpenStateFile.
+// archivedState is an archived state file, see agent.OpenStateFile.
 type archivedState struct {
 	path  string
 	owner Owner

@@ -26,7 +26,7 @@ type Manager struct {
 	secrets   *secrets.Manager
 
 	terminating       map[manifest.Ref]bool // deleted objects that users see until their pods are gone
-	DeletedNamespaces map[string]time.Time  // deleted namespaces that still had objects then, see wiring.Loop.deleteEmptiedNamespaces
+	DeletedNamespaces map[string]time.Time  // deleted namespaces that still had objects then, see agent.Loop.deleteEmptiedNamespaces
 
 	nextConfigCheck   time.Time            // see ConfigsTask; zero is never
 	nextDefaultsCheck time.Time            // see DefaultsTask; zero is never

@@ -12,9 +12,9 @@ import (
 	"go.etcd.io/bbolt"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
@@ -24,7 +24,7 @@ func TestJobSurvivesCrashes(t *testing.T) {
 	const succeeded, interrupted = "Complete/CompletionsReached: Succeeded", "Failed/BackoffLimitExceeded: Interrupted"
 	remove := func(pattern string) func(*agenttest.FleetHost) {
 		return func(h *agenttest.FleetHost) {
-			paths, _ := filepath.Glob(filepath.Join(wiring.DataDir(h.Config.DataDir).PodsDir(), pattern))
+			paths, _ := filepath.Glob(filepath.Join(agent.DataDir(h.Config.DataDir).PodsDir(), pattern))
 			if len(paths) == 0 {
 				h.T.Fatalf("no file matches %s", pattern)
 			}
@@ -109,9 +109,9 @@ func TestFinishedPodOfAJobKeepsOnlyItsLogs(t *testing.T) {
 			h.Loop.LocalPods.Pods.Config.ExpiringLogs.Expire(time.Now())
 			var text strings.Builder
 			p := h.OnlyPod()
-			agenttest.MustSucceed(t, (&wiring.Backend{Loop: h.Loop, Runtime: h.Fake, PodLogs: h.Config.Runtime.PodLogs}).Logs(t.Context(), p, &corev1.PodLogOptions{Container: agenttest.TaskName}, &text))
+			agenttest.MustSucceed(t, (&agent.Backend{Loop: h.Loop, Runtime: h.Fake, PodLogs: h.Config.Runtime.PodLogs}).Logs(t.Context(), p, &corev1.PodLogOptions{Container: agenttest.TaskName}, &text))
 			networks, _ := h.Fake.PodUIDs(t.Context())
-			files, _ := os.ReadDir(wiring.DataDir(h.Config.DataDir).PodsDir())
+			files, _ := os.ReadDir(agent.DataDir(h.Config.DataDir).PodsDir())
 			if text.String() != "done\n" || p.Status.ContainerStatuses[0].State.Terminated.ExitCode != 7 || len(networks)+len(h.Fake.List()) > 0 ||
 				len(files) != 1 || filepath.Ext(files[0].Name()) == ".json" { // earlier releases read those
 				t.Fatalf("the log is %q, the status %+v, the networks %v, the files %v", text.String(), p.Status, networks, files)
@@ -196,7 +196,7 @@ func TestJobAfterALostDisk(t *testing.T) {
 		f.AwaitTask(f.Hosts[2])
 		f.ExpectStarts("1 1 1")
 		lost.PowerCut()
-		agenttest.MustSucceed(t, errors.Join(os.Remove(filepath.Join(lost.Dir, "state.db")), os.RemoveAll(wiring.DataDir(lost.Config.DataDir).PodsDir())))
+		agenttest.MustSucceed(t, errors.Join(os.Remove(filepath.Join(lost.Dir, "state.db")), os.RemoveAll(agent.DataDir(lost.Config.DataDir).PodsDir())))
 		lost.Boot()
 		created := door.TaskJob().CreationTimestamp.Time
 		agenttest.MustSucceed(t, lost.Do(func() error { lost.Loop.State.Created = created.Add(-time.Hour); return nil })) // its clock is behind

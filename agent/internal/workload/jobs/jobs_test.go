@@ -12,11 +12,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
-	"github.com/picketd/picket/agent/internal/wiring"
 )
 
 func busyHosts(f *agenttest.JobFleet) []*agenttest.FleetHost {
@@ -99,7 +99,7 @@ func TestJobInWaves(t *testing.T) {
 		f.ExitTask(f.Hosts[2], 0)
 		door.After(30 * time.Second)
 		f.ExpectJob(0, "Held/WaveHeld: Waiting Waiting Succeeded")
-		_, err := (&wiring.Backend{Loop: f.Hosts[1].Loop}).Promote(t.Context(), types.NamespacedName{Namespace: "default", Name: agenttest.TaskName}, api.Promotion{Job: true}, "ana")
+		_, err := (&agent.Backend{Loop: f.Hosts[1].Loop}).Promote(t.Context(), types.NamespacedName{Namespace: "default", Name: agenttest.TaskName}, api.Promotion{Job: true}, "ana")
 		agenttest.MustSucceed(t, err)
 		f.ExitTask(f.Hosts[1], 0)
 		f.ExitTask(f.Hosts[0], 0)
@@ -147,7 +147,7 @@ func TestJobDeadlineAndTTL(t *testing.T) {
 		door.After(time.Second)
 		for _, h := range f.Hosts {
 			records, err := h.Loop.State.JobRecords()
-			files, _ := os.ReadDir(wiring.DataDir(h.Config.DataDir).PodsDir())
+			files, _ := os.ReadDir(agent.DataDir(h.Config.DataDir).PodsDir())
 			if err != nil || len(records)+len(files)+len(h.Entries())+len(h.Pods())+len(h.EventsOf("Started")) > 0 {
 				t.Errorf("%s keeps %v, %v, %v and the pods %s (%v)", h.Config.Node.Name, records, files, h.Entries(), agenttest.PodNames(h.Pods()), err)
 			}

@@ -9,11 +9,11 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 
+	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/agent/internal/wiring"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/manifest/backup"
@@ -222,7 +222,7 @@ func TestOnlyOneJobRebootsAtATime(t *testing.T) {
 		const reboot = "picket.io/reboot: Always"
 		h := f.Hosts[0]
 		h.Kill()
-		wiring.ReplaceMachine(&h.Config, &reboottest.Machine{}) // otherwise the first Job fails at once
+		agent.ReplaceMachine(&h.Config, &reboottest.Machine{}) // otherwise the first Job fails at once
 		h.Boot()
 		f.Within(time.Minute, "the host is ready", f.AllReady)
 		h.Apply(suspendedJob("once", "busybox:1", reboot))
