@@ -350,6 +350,7 @@ lint: export GOMEMLIMIT = 6GiB
 lint:
 	scripts/tool golangci-lint run ./...
 	cd scripts/conformance/suite && ../../tool golangci-lint run --build-tags conformance --fast-only --disable depguard
+	scripts/lint-deadcode
 	scripts/lint-scripts
 	scripts/lint-python
 	scripts/tool actionlint

@@ -55,16 +55,16 @@ func TestPodsAreToldAnAddressOfTheHost(t *testing.T) {
 func TestTheAgentStartsAnewWhereItsHostHasMoved(t *testing.T) {
 	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
 		a := &agent.Agent{Config: h.Config, Loop: h.Loop}
-		agent.RunOn(&a.Config, agenttest.WithAddress(agent.RealPlatform(), "127.0.0.1"))
+		a.Config.RunOn(agenttest.WithAddress(agent.RealPlatform(), "127.0.0.1"))
 		a.Config.Cluster.Bind, a.Config.Cluster.Join, a.Config.Cluster.Profile = "0.0.0.0:9745", []string{"127.0.0.1:9745"}, "local"
-		*agent.AddressOf(&a.Config) = hostaddress.Choice{IP: "127.0.0.1", From: hostaddress.FromSeed}
+		*a.Config.Address() = hostaddress.Choice{IP: "127.0.0.1", From: hostaddress.FromSeed}
 		a.Accepted.Store(&a.Config)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := a.AddressTask().Repeat(ctx); err != nil {
 			t.Errorf("it is where it was: %v", err)
 		}
-		agent.AddressOf(&a.Config).IP = "192.0.2.7" // which no interface has
+		a.Config.Address().IP = "192.0.2.7" // which no interface has
 		if err := a.AddressTask().Repeat(t.Context()); err == nil || !strings.Contains(err.Error(), "127.0.0.1") {
 			t.Errorf("%v", err)
 		}
@@ -74,8 +74,8 @@ func TestTheAgentStartsAnewWhereItsHostHasMoved(t *testing.T) {
 // A key file with a wrong mode still has the only key to the Secrets.
 func TestOnlyADamagedStateKeyIsToBeReplaced(t *testing.T) {
 	cfg := agenttest.FleetConfig(t, "host-01")
-	path := agent.FindStateKeys(cfg, time.Now()).Files[0]
-	problems := func() string { return fmt.Sprint(agent.FindStateKeys(cfg, time.Now()).Problems) }
+	path := cfg.FindStateKeys(time.Now()).Files[0]
+	problems := func() string { return fmt.Sprint(cfg.FindStateKeys(time.Now()).Problems) }
 	agenttest.MustSucceed(t, os.Chmod(path, 0o644))
 	if got := problems(); !strings.Contains(got, "chmod") || strings.Contains(got, "mv ") {
 		t.Errorf("with a wrong mode: %s", got)
@@ -148,8 +148,8 @@ func TestAHostBootsWithoutNetwork(t *testing.T) {
 		cfg := agenttest.FleetConfig(t, "host-01")
 		cfg.Cluster.Join = []string{join}
 		withoutNetwork(t, func() {
-			if a := agenttest.BootsOn(t, agenttest.WithoutContainerd(), cfg, "host-01"); *agent.AddressOf(&a.Config) != (hostaddress.Choice{IP: "127.0.0.1", From: hostaddress.FromInterface}) {
-				t.Errorf("%s: its address is %v", join, *agent.AddressOf(&a.Config))
+			if a := agenttest.BootsOn(t, agenttest.WithoutContainerd(), cfg, "host-01"); *a.Config.Address() != (hostaddress.Choice{IP: "127.0.0.1", From: hostaddress.FromInterface}) {
+				t.Errorf("%s: its address is %v", join, *a.Config.Address())
 			}
 		})
 	}

@@ -13,7 +13,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/metrics"
 	"github.com/picketd/picket/agent/internal/model/nodes"
@@ -40,7 +39,7 @@ func TestPrometheusFindsEveryHost(t *testing.T) {
 			{"host-06", "10.0.0.6", "0.0.0.0:9747"},
 		} {
 			h := f.Prepare(c.name, true)
-			agent.AddressOf(&h.Config).IP, h.Config.Metrics.Listen = c.address, c.listen
+			h.Config.Address().IP, h.Config.Metrics.Listen = c.address, c.listen
 			h.Config.Node.Labels = map[string]string{corev1.LabelTopologyZone: "rack-" + c.name[len(c.name)-1:]}
 			f.Hosts = append(f.Hosts, h)
 			h.Boot()

@@ -70,7 +70,7 @@ func (a *Agent) healthChecks() func(ctx context.Context, unsaved error) {
 			unsaved = errors.Join(checkState(), a.configCopy.RetryFailed(), a.Trust.identityCopy.RetryFailed(), a.Loop.Recovery.MarkWrite.RetryFailed())
 			results = []checkResult{
 				{condition.AuditLogFailed, reasons.CannotWrite, a.audit.Resume()},
-				{condition.DashboardCertificateInvalid, reasons.InvalidCertificate, a.Config.Dashboard.certificateError()},
+				{condition.DashboardCertificateInvalid, reasons.InvalidCertificate, a.Config.Dashboard.CertificateError()},
 				{condition.ProxyInvalid, reasons.InvalidURL, a.Config.CheckProxies()},
 			}
 		}

@@ -11,7 +11,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 )
 
@@ -34,7 +33,7 @@ func asKubernetes(h *agenttest.FleetHost) (series []string) {
 		}
 		address, _, _ := strings.Cut(target.Targets[0], ":")
 		i := slices.IndexFunc(h.Fleet.Hosts, func(other *agenttest.FleetHost) bool {
-			return cmp.Or(agent.AddressOf(&other.Config).IP, "10.0.0.1") == address
+			return cmp.Or(other.Config.Address().IP, "10.0.0.1") == address
 		})
 		if h.Fleet.Hosts[i].End == nil {
 			continue // it is down
@@ -59,7 +58,7 @@ func withScrapedFleet(t *testing.T, test func(t *testing.T, f *agenttest.Fleet))
 	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
 		for _, address := range []string{"10.0.0.2", "10.0.0.3"} {
 			h := f.Prepare("host-0"+address[len(address)-1:], true)
-			agent.AddressOf(&h.Config).IP = address
+			h.Config.Address().IP = address
 			f.Hosts = append(f.Hosts, h)
 			h.Boot()
 		}

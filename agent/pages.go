@@ -40,7 +40,7 @@ type dashboardServer struct {
 
 // serve serves the dashboard until ctx is done. own is the TLS configuration with the host's certificate.
 func (d dashboardServer) serve(ctx context.Context, listener net.Listener, own *tls.Config) error {
-	config := d.config.withBrowserCertificate(own)
+	config := d.config.WithBrowserCertificate(own)
 	handler := pages.New(d.localAPI(d.api.Inside(nil)), d.apiForUser)
 	server := &http.Server{
 		Handler: handler, TLSConfig: config, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 3 * time.Minute,
@@ -88,15 +88,15 @@ func (c DashboardConfig) checkCertificate() error {
 	return err
 }
 
-func (c DashboardConfig) certificateError() error {
+func (c DashboardConfig) CertificateError() error {
 	if c.Certificate == "" || c.Listen == "" {
 		return nil
 	}
 	return c.checkCertificate()
 }
 
-// withBrowserCertificate serves dashboard.certificate to browsers, which do not accept the host's Ed25519 key. New files need no restart.
-func (c DashboardConfig) withBrowserCertificate(own *tls.Config) *tls.Config {
+// WithBrowserCertificate serves dashboard.certificate to browsers, which do not accept the host's Ed25519 key. New files need no restart.
+func (c DashboardConfig) WithBrowserCertificate(own *tls.Config) *tls.Config {
 	if c.Certificate == "" {
 		return own
 	}

@@ -125,7 +125,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 	agenttest.Boots(t, cfg, "host-01")
 
 	own := &tls.Config{}
-	config := agent.WithBrowserCertificate(cfg.Dashboard, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
+	config := cfg.Dashboard.WithBrowserCertificate(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own, nil }})
 	browser := &tls.ClientHelloInfo{SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256}}
 	refuses := func(want string) {
 		t.Helper()
@@ -134,7 +134,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 				t.Errorf("%v, want %s", err, want)
 			}
 		}
-		if text := nodes.MessageOf(agent.BrowserCertificateError(cfg.Dashboard)); !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
+		if text := nodes.MessageOf(cfg.Dashboard.CertificateError()); !strings.Contains(text, want) || !strings.Contains(text, cfg.Dashboard.Certificate) || !strings.Contains(text, cfg.Dashboard.Key) {
 			t.Errorf("the condition is %q", text)
 		}
 	}
@@ -159,7 +159,7 @@ func TestBadCertificateForBrowsers(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if err := agent.BrowserCertificateError(cfg.Dashboard); (err == nil) != valid {
+		if err := cfg.Dashboard.CertificateError(); (err == nil) != valid {
 			t.Errorf("the condition is %v", err)
 		}
 	}

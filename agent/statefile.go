@@ -104,21 +104,21 @@ func OpenFleet(cfg Config, log *slog.Logger, db *bbolt.DB, identity func() *pki.
 	}
 	return fleet.Open(fleet.Settings{
 		Node: cfg.Node.Name, Name: c.Name, NameConfigured: cfg.configuredFleet == c.Name, NameIgnored: cfg.ignoredNameError(),
-		Version: cfg.Version, SeeksOthers: cfg.joinsOtherHosts(), ReapAfter: c.ReapAfter, StateKeys: cfg.findStateKeys(now()),
+		Version: cfg.Version, SeeksOthers: cfg.joinsOtherHosts(), ReapAfter: c.ReapAfter, StateKeys: cfg.FindStateKeys(now()),
 		Gossip:     cluster.GossipConfig{Bind: c.Bind, Advertise: cfg.gossipAddress(), Profile: c.Profile, Join: c.Join, KeyFile: keys},
-		ConfigFile: cfg.File, DataDir: cfg.DataDir, PKIDir: cfg.API.PKI, StateKeyFile: cfg.generatedStateKey(), CniConf: cfg.Runtime.CNIConf,
+		ConfigFile: cfg.File, DataDir: cfg.DataDir, PKIDir: cfg.API.PKI, StateKeyFile: cfg.GeneratedStateKey(), CniConf: cfg.Runtime.CNIConf,
 	}, log, db, identity, now)
 }
 
-// generatedStateKey returns the path of the key that the agent generates if no other key exists.
-func (c Config) generatedStateKey() string {
+// GeneratedStateKey returns the path of the key that the agent generates if no other key exists.
+func (c Config) GeneratedStateKey() string {
 	return filepath.Join(filepath.Dir(c.API.PKI), pki.FileStateKey)
 }
 
-// findStateKeys reads the keys in order of preference: systemd's credential, the configured file, the generated key. It reads all of them,
+// FindStateKeys reads the keys in order of preference: systemd's credential, the configured file, the generated key. It reads all of them,
 // because the state may still be encrypted with a replaced key.
-func (c Config) findStateKeys(now time.Time) (found fleet.StateKeys) {
-	own := c.generatedStateKey()
+func (c Config) FindStateKeys(now time.Time) (found fleet.StateKeys) {
+	own := c.GeneratedStateKey()
 	paths := []string{c.StateKey, own}
 	if dir := os.Getenv("CREDENTIALS_DIRECTORY"); dir != "" {
 		paths = slices.Insert(paths, 0, filepath.Join(dir, pki.FileStateKey))

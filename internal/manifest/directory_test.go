@@ -395,12 +395,12 @@ func TestTwoHundredManifestsAtOnce(t *testing.T) {
 	}
 }
 
-func TestCheckDirectory(t *testing.T) {
+func TestCheckTree(t *testing.T) {
 	_, _, dir := newDirectory(t)
 	write(t, dir, "a.yaml", webYAML+"        stdin: true\n---\napiVersion: v1\nkind: LimitRange\nmetadata: {name: web}\n")
 	write(t, dir, "b.yaml", cmYAML("b")+"dada: {}\n")
 	write(t, dir, "c.yaml", webYAML)
-	checked, err := CheckDirectory(dir)
+	checked, _, err := CheckTree(dir, false)
 	if err != nil || len(checked) != 3 {
 		t.Fatalf("%v %+v", err, checked)
 	}
@@ -413,7 +413,7 @@ func TestCheckDirectory(t *testing.T) {
 	if c := checked[2]; c.Errors.Error() != filepath.Join(dir, "c.yaml")+": daemonset/default/web: is also defined in a.yaml; remove one of the definitions" {
 		t.Errorf("got %v", c.Errors)
 	}
-	if _, err := CheckDirectory(filepath.Join(dir, "gone")); !errors.Is(err, os.ErrNotExist) {
+	if _, _, err := CheckTree(filepath.Join(dir, "gone"), false); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v", err)
 	}
 }

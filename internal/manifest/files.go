@@ -97,15 +97,8 @@ type CheckedFile struct {
 	Errors Errors
 }
 
-// CheckDirectory reads all manifests of a directory as Directory does, but applies nothing. It also reports objects that two files
-// define. The returned error is about the directory itself.
-func CheckDirectory(dir string) ([]CheckedFile, error) {
-	checked, _, err := CheckTree(dir, false)
-	return checked, err
-}
-
-// CheckTree is CheckDirectory for a Directory that may be recursive. ignored lists the files and subdirectories with manifests that would
-// not be applied.
+// CheckTree reads all manifests of a directory as Directory does, but applies nothing. It also reports objects that two files define.
+// ignored lists the files and subdirectories with manifests that would not be applied. err is about the directory itself.
 func CheckTree(dir string, recursive bool) (checked []CheckedFile, ignored Errors, err error) {
 	found, err := listManifests(dir, recursive)
 	if err != nil {

@@ -184,7 +184,7 @@ func TestDirectoryRefusesJobs(t *testing.T) {
 	if got := c.drain(); len(got) != 1 || !strings.Contains(got[0], want) {
 		t.Errorf("the directory reports %q", got)
 	}
-	if checked, err := CheckDirectory(dir); err != nil || !strings.Contains(fmt.Sprint(checked[0].Errors), want) {
+	if checked, _, err := CheckTree(dir, false); err != nil || !strings.Contains(fmt.Sprint(checked[0].Errors), want) {
 		t.Errorf("the check reports %v, %v", checked, err)
 	}
 }

@@ -31,17 +31,13 @@ type Authority struct {
 	trusted []*x509.Certificate
 }
 
-// NewAuthority creates an authority that is valid for 20 years and named after the fleet.
-func NewAuthority(cluster string, now time.Time) (*Authority, error) {
-	return generateAuthority(pkix.Name{CommonName: cluster}, now)
-}
-
-func generateAuthority(subject pkix.Name, now time.Time) (*Authority, error) {
+// NewAuthority creates an authority that is valid for 20 years and named after the fleet. units are its organizational units.
+func NewAuthority(cluster string, now time.Time, units ...string) (*Authority, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("cannot create the CA key: %w", err)
 	}
-	return authorityOf(key, subject, now)
+	return authorityOf(key, pkix.Name{CommonName: cluster, OrganizationalUnit: units}, now)
 }
 
 func authorityOf(key ed25519.PrivateKey, subject pkix.Name, now time.Time) (*Authority, error) {

@@ -88,7 +88,7 @@ func loadOrCreateAuthority(dir string, subject pkix.Name, now time.Time, s *Star
 		} else if found {
 			return nil, fmt.Errorf("%s exists, but %s is missing: copy the fleet's %s to the same directory, or remove the host certificate", filepath.Join(dir, FileHost), FileCA, FileCA)
 		}
-		authority, err = generateAuthority(subject, now)
+		authority, err = NewAuthority(subject.CommonName, now, subject.OrganizationalUnit...)
 		if err != nil {
 			return nil, err
 		}

@@ -80,7 +80,7 @@ func NewHost(t *testing.T) *Host {
 	cfg.Node.Name, cfg.DataDir, cfg.RunDir, cfg.File = "host-01", dir, filepath.Join(dir, "run"), "/etc/picket/picketd.yaml"
 	cfg.Node.Labels = map[string]string{"disktype": "ssd"}
 	cfg.Runtime.PodLogs, cfg.Runtime.ContainerLogs = filepath.Join(dir, "logs"), filepath.Join(dir, "links")
-	cfg.API.PKI, agent.AddressOf(&cfg).IP = filepath.Join(dir, "etc-pki"), "10.0.0.1"
+	cfg.API.PKI, cfg.Address().IP = filepath.Join(dir, "etc-pki"), "10.0.0.1"
 	cfg.Manifests, cfg.Cluster.GossipKeys = filepath.Join(dir, "manifests.d"), ""
 	cfg.FillIn("host-01", func(string) bool { return false })
 	h := &Host{T: t, Dir: dir, Fake: runtimetest.NewFake(), Config: cfg, Level: slog.LevelWarn, Stop: func() {}}
@@ -99,7 +99,7 @@ func (h *Host) Boot() {
 // bootOn runs the agent until h.stop is called.
 func (h *Host) bootOn(p *agent.Platform, audit slog.Handler) {
 	h.T.Helper()
-	agent.RunOn(&h.Config, p) // also for tests that use the configuration without the agent
+	h.Config.RunOn(p) // also for tests that use the configuration without the agent
 	cfg := h.Config
 	log := slog.NewTextHandler(io.MultiWriter(h.T.Output(), &h.Log), &slog.HandlerOptions{Level: h.Level})
 	cfg.Logger = slog.New(slog.NewMultiHandler(log, messageFilter{audit, "audit"}, messageFilter{slog.NewTextHandler(panicLog{h}, nil), "panic"}))

@@ -23,14 +23,14 @@ func (f *Fleet) MakeRebootable() {
 	f.T.Helper()
 	for _, h := range f.Hosts {
 		h.Kill()
-		agent.ReplaceMachine(&h.Config, &reboottest.Machine{})
+		h.Config.ReplaceMachine(&reboottest.Machine{})
 		h.Boot()
 	}
 	f.Within(time.Minute, "all are ready", f.AllReady)
 }
 
 func (h *FleetHost) Firmware() *reboottest.Machine {
-	return agent.MachineOf(&h.Config).(*reboottest.Machine)
+	return h.Config.Machine().(*reboottest.Machine)
 }
 
 // RebootJob returns a Job without a pod and without a settle time. Its deadline is two minutes.

@@ -135,7 +135,7 @@ const RunsFor = time.Minute
 func (h *FleetHost) Becomes(level uint) {
 	h.T.Helper()
 	h.Kill()
-	agent.ActAsRelease(&h.Config, &level)
+	h.Config.ActAsRelease(&level)
 	h.Boot()
 }
 

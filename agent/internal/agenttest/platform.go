@@ -25,7 +25,7 @@ import (
 
 // PlatformOn returns the platform of a simulated host that is attached to a network in memory.
 func (h *Host) PlatformOn(machine *clustertest.Host) *agent.Platform {
-	own := *agent.AddressOf(&h.Config)
+	own := *h.Config.Address()
 	return &agent.Platform{
 		NewRuntime:  func(runtime.Config) (core.ContainerRuntime, error) { return h.Fake, nil },
 		NewRedirect: func(runtime.Config) podapi.Redirect { return noRedirect{} },

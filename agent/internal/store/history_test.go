@@ -133,7 +133,7 @@ func (s *story) start(name string) *storyHost {
 	cfg := agent.DefaultConfig()
 	dir := filepath.Join(s.dir, fmt.Sprint(s.seed), name)
 	cfg.Node.Name, cfg.DataDir, cfg.RunDir, cfg.File = name, dir, filepath.Join(dir, "run"), "/etc/picket/picketd.yaml"
-	cfg.Runtime.PodLogs, cfg.Runtime.ContainerLogs, cfg.API.PKI, agent.AddressOf(&cfg).IP = dir, dir, s.certificate(name), "10.0.0.1"
+	cfg.Runtime.PodLogs, cfg.Runtime.ContainerLogs, cfg.API.PKI, cfg.Address().IP = dir, dir, s.certificate(name), "10.0.0.1"
 	cfg.FillIn(name, func(string) bool { return false })
 	s.must(os.MkdirAll(agent.DataDir(cfg.DataDir).PodsDir(), 0o700))
 	h := &storyHost{cfg: cfg}

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/advice/condition"
@@ -46,7 +45,7 @@ func restart(h *agenttest.Host, change func(key string)) {
 	h.T.Helper()
 	ran := h.Running()
 	h.Stop()
-	change(agent.GeneratedStateKey(h.Config))
+	change(h.Config.GeneratedStateKey())
 	h.Boot()
 	h.After(time.Minute)
 	if now := h.Running(); len(ran) != 1 || len(now) != 1 || now[0].ID != ran[0].ID {
@@ -69,7 +68,7 @@ func TestSecretsAreEncryptedInTheState(t *testing.T) {
 		if showsLogin(h) {
 			t.Error("the Secret is readable in a file")
 		}
-		if told := h.EventsOf("StateKeyMade"); len(told) != 1 || !strings.Contains(told[0], agent.GeneratedStateKey(h.Config)) {
+		if told := h.EventsOf("StateKeyMade"); len(told) != 1 || !strings.Contains(told[0], h.Config.GeneratedStateKey()) {
 			t.Errorf("about the key is told: %q", told)
 		}
 		restart(h, func(string) {})
@@ -90,7 +89,7 @@ func TestALostStateKey(t *testing.T) {
 			}
 		})
 		said := h.ComplaintOf(condition.SecretsLocked.Type)
-		for _, want := range []string{"Secret/default/login", agent.GeneratedStateKey(h.Config), strings.Fields(strings.Split(string(old), "# ")[2])[0]} {
+		for _, want := range []string{"Secret/default/login", h.Config.GeneratedStateKey(), strings.Fields(strings.Split(string(old), "# ")[2])[0]} {
 			if !strings.Contains(said, strings.TrimSuffix(want, ",")) {
 				t.Errorf("%q does not name %s", said, want)
 			}
@@ -139,10 +138,10 @@ func TestAStateKeyIsReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLogin(t, func(t *testing.T, h *agenttest.Host) {
-				former := agenttest.MustRead(t, agent.GeneratedStateKey(h.Config))
+				former := agenttest.MustRead(t, h.Config.GeneratedStateKey())
 				restart(h, func(key string) { replace(t, h, key) })
 				h.After(time.Minute)
-				if told := h.EventsOf("StateKeyReplaced"); !hasLogin(h) || len(told) != 1 || !strings.Contains(told[0], " in "+agent.GeneratedStateKey(h.Config)) {
+				if told := h.EventsOf("StateKeyReplaced"); !hasLogin(h) || len(told) != 1 || !strings.Contains(told[0], " in "+h.Config.GeneratedStateKey()) {
 					t.Errorf("told is %q", told)
 				}
 				restart(h, func(key string) {
@@ -152,7 +151,7 @@ func TestAStateKeyIsReplaced(t *testing.T) {
 						t.Fatal(err)
 					}
 				})
-				if !hasLogin(h) || file.Exists(agent.GeneratedStateKey(h.Config)) != (name == "in its file") {
+				if !hasLogin(h) || file.Exists(h.Config.GeneratedStateKey()) != (name == "in its file") {
 					t.Error("without the former key the Secret is gone, or another key was made")
 				}
 			})
@@ -183,7 +182,7 @@ func TestAStateKeyIsLostInAFleet(t *testing.T) {
 		one.Apply(agenttest.LoginOf)
 		f.Within(time.Minute, "both have it", func() bool { return hasLogin(f.Hosts[1].Host) })
 		one.Kill()
-		if err := os.Remove(agent.GeneratedStateKey(one.Config)); err != nil {
+		if err := os.Remove(one.Config.GeneratedStateKey()); err != nil {
 			t.Fatal(err)
 		}
 		one.Boot()
@@ -199,16 +198,16 @@ func TestEncryptedSecretsGoIntoAFleet(t *testing.T) {
 		h.Host.Boot()
 		h.Apply(agenttest.LoginOf)
 		h.Stop()
-		key := agenttest.MustRead(t, agent.GeneratedStateKey(h.Config))
+		key := agenttest.MustRead(t, h.Config.GeneratedStateKey())
 		h.Certify(true)
 		f.Hosts = append(f.Hosts, h)
-		agenttest.MustWrite(t, agent.GeneratedStateKey(h.Config), newStateKey(t), 0o600)
+		agenttest.MustWrite(t, h.Config.GeneratedStateKey(), newStateKey(t), 0o600)
 		h.Boot()
 		f.Within(5*time.Minute, "it names what is locked", func() bool {
 			return slices.ContainsFunc(h.EventsOf("NotTakenAlong"), func(text string) bool { return strings.Contains(text, "Secret/default/login") })
 		})
 		h.Kill()
-		agenttest.MustWrite(t, agent.GeneratedStateKey(h.Config), append(newStateKey(t), key...), 0o600)
+		agenttest.MustWrite(t, h.Config.GeneratedStateKey(), append(newStateKey(t), key...), 0o600)
 		h.Boot()
 		f.Within(5*time.Minute, "the fleet has it", func() bool { return hasLogin(f.Hosts[0].Host) })
 	})

@@ -9,7 +9,6 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 
-	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/reboot/reboottest"
@@ -222,7 +221,7 @@ func TestOnlyOneJobRebootsAtATime(t *testing.T) {
 		const reboot = "picket.io/reboot: Always"
 		h := f.Hosts[0]
 		h.Kill()
-		agent.ReplaceMachine(&h.Config, &reboottest.Machine{}) // otherwise the first Job fails at once
+		h.Config.ReplaceMachine(&reboottest.Machine{}) // otherwise the first Job fails at once
 		h.Boot()
 		f.Within(time.Minute, "the host is ready", f.AllReady)
 		h.Apply(suspendedJob("once", "busybox:1", reboot))
