@@ -13,12 +13,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/picketd/picket/agent/api/internal/response"
+	"github.com/picketd/picket/internal/sys/listener"
 )
 
 // Every request that may change something, downloads a backup or reveals Secret data logs one "audit" line with the caller, source address,
@@ -186,20 +186,8 @@ type socketPeerKey struct{}
 
 // peerOf returns the credentials of the connected process. Unknown fields stay empty.
 func peerOf(conn net.Conn) (p socketPeer) {
-	raw, ok := conn.(syscall.Conn)
-	if !ok {
-		return p
-	}
-	control, err := raw.SyscallConn()
+	cred, err := listener.PeerOf(conn)
 	if err != nil {
-		return p
-	}
-	var cred *syscall.Ucred
-	var failed error
-	err = control.Control(func(fd uintptr) {
-		cred, failed = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
-	})
-	if err != nil || failed != nil {
 		return p
 	}
 	p.pid, p.uid = cred.Pid, cred.Uid

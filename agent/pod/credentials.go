@@ -12,9 +12,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/text/plaintext"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -69,12 +69,12 @@ func parseCredentials(secret *corev1.Secret) ([]runtime.Credential, error) {
 	var err error
 	switch data, old := secret.Data[key], secret.Data[corev1.DockerConfigKey]; {
 	case data != nil:
-		err = json.Unmarshal(manifest.PlainText(data), &struct {
+		err = json.Unmarshal(plaintext.Decode(data), &struct {
 			Auths *map[string]dockerLogin `json:"auths"`
 		}{&logins})
 	case old != nil:
 		key = corev1.DockerConfigKey
-		err = json.Unmarshal(manifest.PlainText(old), &logins)
+		err = json.Unmarshal(plaintext.Decode(old), &logins)
 	default:
 		return nil, fmt.Errorf("it has no key %s", key)
 	}

@@ -14,7 +14,7 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/text/plaintext"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -61,7 +61,7 @@ func localSeccomp(name, dir, otherwise string) (*specs.LinuxSeccomp, error) {
 		return nil, configError("cannot load seccomp profile: %w", err) // err names the file
 	}
 	profile := &specs.LinuxSeccomp{}
-	if err := json.Unmarshal(manifest.PlainText(data), profile); err != nil {
+	if err := json.Unmarshal(plaintext.Decode(data), profile); err != nil {
 		return nil, configError("seccomp profile %s: %w", path, err)
 	}
 	if err := checkSeccomp(profile); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 // document is a parsed configuration file: its values, their lines, and its errors. viper's own reader would lose the lines, the case
@@ -62,7 +63,7 @@ func syntaxError(data []byte, err error) finding {
 	if m := yamlError.FindStringSubmatch(err.Error()); m != nil {
 		f.line, _ = strconv.Atoi(m[1])
 	}
-	if line, slip := manifest.Slip(manifest.PlainText(data), f.line); slip != "" {
+	if line, slip := manifest.Slip(plaintext.Decode(data), f.line); slip != "" {
 		return finding{line: line, text: slip}
 	}
 	return f

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/picketd/picket/internal/sys/listener"
 )
 
 // reloadRequest requests a reload. done, unless nil, receives the reason why the configuration was rejected, or nil if it was applied.
@@ -107,13 +109,6 @@ func handleReload(ctx context.Context, conn *net.UnixConn, requests chan<- reloa
 
 // isSameUser reports whether the caller is root or the user that picketd runs as. Anybody can connect to an abstract socket.
 func isSameUser(conn *net.UnixConn) bool {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return false
-	}
-	var peer *syscall.Ucred
-	err = errors.Join(raw.Control(func(fd uintptr) {
-		peer, err = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
-	}), err)
+	peer, err := listener.PeerOf(conn)
 	return err == nil && (peer.Uid == 0 || int(peer.Uid) == os.Getuid())
 }

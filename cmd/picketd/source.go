@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -13,12 +12,12 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/pflag"
 	"github.com/spf13/viper"
 
 	"github.com/picketd/picket/agent"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/internal/text/typo"
 )
 
@@ -137,28 +136,16 @@ func (s *configSource) read() (fileContent, error) {
 	return fileContent{path: path, data: data}, nil
 }
 
-// readFile reads regular files of at most maxFile bytes. With O_NONBLOCK a FIFO without a writer does not block it.
+// readFile reads regular files of at most maxFile bytes.
 func readFile(path string) ([]byte, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, fileError(path, err)
-	}
-	defer f.Close()
-	info, err := f.Stat()
+	data, err := file.ReadRegular(path, maxFile)
 	switch {
-	case err != nil:
-		return nil, fileError(path, err)
-	case info.IsDir():
-		return nil, fmt.Errorf("%s: is a directory, not a configuration file", path)
-	case !info.Mode().IsRegular():
+	case errors.Is(err, file.ErrNotRegular):
 		return nil, fmt.Errorf("%s: is not a regular file", path)
-	}
-	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	switch {
+	case errors.Is(err, file.ErrTooLarge):
+		return nil, fmt.Errorf("%s: is larger than %d MiB, the limit for a configuration file", path, maxFile>>20)
 	case err != nil:
 		return nil, fileError(path, err)
-	case len(data) > maxFile:
-		return nil, fmt.Errorf("%s: is larger than %d MiB, the limit for a configuration file", path, maxFile>>20)
 	}
 	return data, nil
 }

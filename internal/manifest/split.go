@@ -9,10 +9,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/picketd/picket/internal/spec/yamltext"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 const (
@@ -46,22 +44,13 @@ func (d *document) droppedContentError() string {
 	return yamltext.ExplainLoss(d.text)
 }
 
-// PlainText returns a file's text as UTF-8 without a byte order mark. PowerShell and editors on Windows write other encodings. Data
-// that cannot be converted is returned unchanged.
-func PlainText(data []byte) []byte {
-	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data); err == nil {
-		return text
-	}
-	return data
-}
-
 // splitDocuments splits a source into its documents. YAML documents are separated by marker lines ("---" or "..." in the first column,
 // followed by white space), which cannot occur inside a document. Empty documents are dropped. It stops after maxDocuments+1.
 func splitDocuments(source string, data []byte) ([]*document, error) {
 	if len(data) > maxSource {
 		return nil, tooLarge("the file", len(data), maxSource)
 	}
-	data = PlainText(data)
+	data = plaintext.Decode(data)
 	if !utf8.Valid(data) {
 		return nil, errors.New(notUTF8Message)
 	}

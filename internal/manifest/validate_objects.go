@@ -10,6 +10,8 @@ import (
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 func validateConfigMap(cm *corev1.ConfigMap) field.ErrorList {
@@ -83,7 +85,7 @@ func validateSecret(s *corev1.Secret) field.ErrorList {
 	switch s.Type {
 	case corev1.SecretTypeDockercfg, corev1.SecretTypeDockerConfigJson:
 		key := requiredKeys[s.Type][0]
-		if content, ok := s.Data[key]; ok && !json.Valid(PlainText(content)) {
+		if content, ok := s.Data[key]; ok && !json.Valid(plaintext.Decode(content)) {
 			errs = append(errs, field.Invalid(data.Key(key), "<secret contents redacted>", "must be JSON"))
 		}
 	case corev1.SecretTypeServiceAccountToken:

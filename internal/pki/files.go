@@ -9,10 +9,8 @@ import (
 	"os"
 	"regexp"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/picketd/picket/internal/sys/file"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 const (
@@ -124,23 +122,11 @@ func isKeyOf(cert *x509.Certificate, key ed25519.PrivateKey) bool {
 }
 
 func readFile(path string) ([]byte, error) {
-	info, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return nil, err
-	case !info.Mode().IsRegular():
-		return nil, fmt.Errorf("%s is not a regular file", path)
-	case info.Size() > maxFileSize:
-		return nil, fmt.Errorf("%s is too large for a certificate or key (%d bytes)", path, info.Size())
-	}
-	text, err := os.ReadFile(path)
+	text, err := file.ReadRegular(path, maxFileSize)
 	if err != nil {
 		return nil, err
 	}
-	if decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), text); err == nil { // editors on Windows write such files
-		text = decoded
-	}
-	return indentation.ReplaceAll(text, nil), nil // left over when the text was copied from a manifest
+	return indentation.ReplaceAll(plaintext.Decode(text), nil), nil // the indentation remains if the text was copied from a manifest
 }
 
 var indentation = regexp.MustCompile(`(?m)^[ \t]+`)

@@ -74,18 +74,12 @@ func (c *Claims) refresh() error {
 		return nil
 	}
 	c.version = info
-	c.origins, err = readOrigins(c.path(), info)
+	c.origins, err = readOrigins(c.path())
 	return err
 }
 
-func readOrigins(path string, info fs.FileInfo) (map[string]origin, error) {
-	if !info.Mode().IsRegular() {
-		return nil, errors.New("it is not a regular file")
-	}
-	if info.Size() > maxOriginSize {
-		return nil, fmt.Errorf("it has %d bytes, but the limit is %d", info.Size(), maxOriginSize)
-	}
-	data, err := os.ReadFile(path)
+func readOrigins(path string) (map[string]origin, error) {
+	data, err := file.ReadRegular(path, maxOriginSize)
 	if err != nil {
 		return nil, err
 	}

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"io"
 
-	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 // Parse decodes a backup, which may have a byte order mark. On a syntax error it also returns the content before the error.
 func Parse(text []byte) (File, error) {
-	text = manifest.PlainText(text)
+	text = plaintext.Decode(text)
 	var file File
 	err := json.Unmarshal(text, &file)
 	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) {

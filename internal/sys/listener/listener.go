@@ -1,12 +1,14 @@
-// Package listener inspects the process that listens on a unix socket.
+// Package listener inspects the process that listens on a unix socket, or is connected to one.
 package listener
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -18,12 +20,8 @@ func ProcessDir(socket string) string {
 		return ""
 	}
 	defer conn.Close()
-	raw, err := conn.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		return ""
-	}
-	var peer *unix.Ucred
-	if raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }) != nil || err != nil {
+	peer, err := PeerOf(conn)
+	if err != nil || peer.Pid == 0 {
 		return ""
 	}
 	return fmt.Sprintf("/proc/%d", peer.Pid)
@@ -45,4 +43,20 @@ func Environment(socket string) map[string]string {
 		env[name] = value
 	}
 	return env
+}
+
+// PeerOf returns the process at the other end of a connection to a unix socket.
+func PeerOf(conn net.Conn) (*unix.Ucred, error) {
+	socket, ok := conn.(syscall.Conn)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+
+	var peer *unix.Ucred
+	controlErr := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
+	return peer, errors.Join(controlErr, err)
 }

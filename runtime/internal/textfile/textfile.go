@@ -4,9 +4,9 @@ package textfile
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"os"
-	"syscall"
+
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 // Check returns an error for a file with a byte order mark, which the libraries cannot parse. It leaves a missing file to the libraries.
@@ -24,13 +24,5 @@ const maxSize = 4 << 20
 
 // Read reads a regular file of at most maxSize bytes.
 func Read(path string) ([]byte, error) {
-	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a named pipe must not block
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > maxSize {
-		return nil, fmt.Errorf("%s is not a regular file of at most %d MiB", path, maxSize>>20)
-	}
-	return io.ReadAll(io.LimitReader(file, maxSize))
+	return file.ReadRegular(path, maxSize)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/join"
+	"github.com/picketd/picket/internal/sys/file"
 )
 
 const (
@@ -112,15 +113,12 @@ func (w *tokenWatch) report(ctx context.Context, message string) {
 
 // readTokenFile returns "" if the file is missing or empty.
 func readTokenFile(path string) (string, error) {
-	info, err := os.Stat(path)
+	text, err := file.ReadRegular(path, maxTokenFile)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return "", nil
-	case err != nil:
-		return "", err
-	case !info.Mode().IsRegular() || info.Size() > maxTokenFile:
+	case errors.Is(err, file.ErrNotRegular), errors.Is(err, file.ErrTooLarge):
 		return "", errors.New("expected a regular file that contains one join token")
 	}
-	text, err := os.ReadFile(path)
 	return strings.TrimSpace(string(text)), err
 }

@@ -10,7 +10,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 // kustomizationNames are the names that kustomize accepts for the file of a directory.
@@ -51,7 +51,7 @@ func checkListed(dir, field, value string, seen sets.Set[string]) error {
 		if err != nil {
 			return err
 		}
-		if err := checkParts(path, string(manifest.PlainText(data)), 1); err != nil {
+		if err := checkParts(path, string(plaintext.Decode(data)), 1); err != nil {
 			return err
 		}
 		return checkKustomization(path, seen)

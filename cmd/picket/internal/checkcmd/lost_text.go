@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/yamltext"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 // separator matches the lines at which kubectl and kustomize split a file, and the directives before such a line.
@@ -32,7 +33,7 @@ func checkStream(source string, data []byte) error {
 		return err
 	}
 
-	text := manifest.PlainText(data)
+	text := plaintext.Decode(data)
 	decoder, endOfJSON := json.NewDecoder(bytes.NewReader(text)), 0
 	for decoder.Decode(new(struct{})) == nil {
 		endOfJSON = int(decoder.InputOffset())

@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/convert"
 	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 // ManifestInput holds the manifests passed with -f, as `picket check` reads them. kubectl's own commands silently drop duplicate fields and
@@ -162,7 +163,7 @@ func (g *ManifestInput) checkIn(namespace, path string) manifest.CheckedFile {
 		data, _ = os.ReadFile(path)
 	}
 	var stream bytes.Buffer
-	for decoder := yaml.NewYAMLToJSONDecoder(bytes.NewReader(manifest.PlainText(data))); ; {
+	for decoder := yaml.NewYAMLToJSONDecoder(bytes.NewReader(plaintext.Decode(data))); ; {
 		object := &unstructured.Unstructured{}
 		if err := decoder.Decode(&object.Object); errors.Is(err, io.EOF) {
 			return manifest.Check(path, stream.Bytes())

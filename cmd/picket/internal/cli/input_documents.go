@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/decodelimit"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 // maxDocuments is the limit of a file in the manifests directory.
@@ -24,7 +25,7 @@ var documentLimits = decodelimit.Limits{Bytes: MaxInput, Values: decodelimit.Col
 func CheckDocuments(source string, data []byte) error {
 	var aliased decodelimit.Size // of all documents with aliases
 	line, count := 1, 0
-	for document := range splitBefore(manifest.PlainText(data), "---") {
+	for document := range splitBefore(plaintext.Decode(data), "---") {
 		count++
 		if count > maxDocuments {
 			return fmt.Errorf("%s has more than %d documents: split it into several files", source, maxDocuments)

@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"syscall"
+
+	"github.com/picketd/picket/internal/sys/listener"
 )
 
 // IsGone reports whether a process no longer exists.
@@ -30,16 +32,11 @@ func (c *Connection) AgentPID(ctx context.Context) int {
 		return 0 // the request reports the error
 	}
 	defer conn.Close()
-	raw, err := conn.(*net.UnixConn).SyscallConn()
+	peer, err := listener.PeerOf(conn)
 	if err != nil {
 		return 0
 	}
-	pid := 0
-	_ = raw.Control(func(fd uintptr) { // fails only for a closed connection
-		if peer, err := syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED); err == nil {
-			pid = int(peer.Pid)
-		}
-	})
+	pid := int(peer.Pid)
 	if name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); strings.TrimSpace(string(name)) != "picketd" {
 		return 0
 	}

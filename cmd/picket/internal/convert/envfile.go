@@ -19,7 +19,7 @@ import (
 	"github.com/docker/cli/pkg/kvfile"
 	"k8s.io/utils/ptr"
 
-	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 // rawEnvFile is the format of --env-file, which has neither quotes nor variables.
@@ -152,7 +152,7 @@ func (b *budget) readEnvText(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	text := manifest.PlainText(data)
+	text := plaintext.Decode(data)
 	switch {
 	case loneCR.Match(text):
 		return nil, fmt.Errorf("%s has lines that end with only CR: save the file with LF or CRLF line endings", path)

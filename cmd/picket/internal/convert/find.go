@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 // The names that docker compose looks for in a directory, in its order.
@@ -47,7 +48,7 @@ func isCompose(path string) bool {
 	if err != nil {
 		return slices.Contains(defaultNames, filepath.Base(path)) && !isManifestFile(path)
 	}
-	text := manifest.PlainText(data)
+	text := plaintext.Decode(data)
 	if !bytes.Contains(text, []byte("services")) && !bytes.Contains(text, []byte("include")) {
 		return false
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/decodelimit"
+	"github.com/picketd/picket/internal/text/plaintext"
 )
 
 // projectReader follows the files of a project as compose-go will, and checks the limits on the way.
@@ -67,7 +68,7 @@ func (r *projectReader) open(path string) (*composeFile, error) {
 	if err := r.spend(writtenBytes, len(data)); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	file := &composeFile{path: path, data: data, text: manifest.PlainText(data)}
+	file := &composeFile{path: path, data: data, text: plaintext.Decode(data)}
 	if err := decodelimit.Object.YAML(file.text); err != nil {
 		if errs := checkAsManifest(path, data); len(errs) > 0 && errs[0].Line > 0 {
 			return nil, errs
