@@ -21,31 +21,48 @@ linters:
     # Which of picket's packages may import which. Go's rules for internal/ and against cycles do the rest. A final $ matches exactly.
     depguard:
       rules:
-        # The folders of internal. Each may import itself, and text.
+        # The layers of CONTRIBUTING.md, the lowest first. Each may import itself and those before it.
         text:
           list-mode: lax
-          files: ["**/internal/text/**.go", "**/internal/manifest/clustercidr/*.go", "!$test"]
+          files: ["**/internal/text/**.go", "!$test"]
           deny: &picket [{pkg: github.com/picketd/picket/, desc: this package may import only those that its rule in .golangci.yml allows}]
-        sys: # hostfiles checks certificates
+        sys:
           list-mode: lax
-          files: ["**/internal/sys/**.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "!$test"]
+          files: ["**/internal/{pki,sys}/**.go", "**/agent/internal/*/{audit,health,hostinfo}/*.go", "!$test"]
           deny: *picket
-          allow: [&text github.com/picketd/picket/internal/text/, &sys github.com/picketd/picket/internal/sys/, &pki github.com/picketd/picket/internal/pki$, &reasons github.com/picketd/picket/internal/protocol/reasons$]
+          allow:
+            - &text github.com/picketd/picket/internal/text/
+            - &sys github.com/picketd/picket/internal/sys/
+            - &pki github.com/picketd/picket/internal/pki$
+            # These three packages of protocol import nothing.
+            - &reasons github.com/picketd/picket/internal/protocol/reasons$
+            - github.com/picketd/picket/internal/protocol/instant$
+            - github.com/picketd/picket/internal/protocol/wellknown$
         spec:
           list-mode: lax
-          files: ["**/internal/spec/**.go", "**/internal/{fleetinfo,prune}/*.go", "**/internal/protocol/fleetlevel/*.go", "!$test"]
+          files: ["**/internal/spec/**.go", "**/internal/{fleetinfo,prune}/*.go", "!$test"]
           deny: *picket
           allow: [*text, &spec github.com/picketd/picket/internal/spec/, *reasons]
         protocol:
           list-mode: lax
           files: ["**/internal/protocol/**.go", "!$test"]
           deny: *picket
-          allow: [*text, *spec, &protocol github.com/picketd/picket/internal/protocol/, &backup github.com/picketd/picket/internal/manifest/backup$]
+          allow: [*text, *spec, &protocol github.com/picketd/picket/internal/protocol/]
         planners:
           list-mode: lax
-          files: ["**/internal/plan/daemonset/*.go", "**/internal/plan/job/*.go", "!$test"]
+          files: ["**/internal/plan/**.go", "!$test"]
           deny: *picket
-          allow: [*text, *spec, *protocol, &daemonset github.com/picketd/picket/internal/plan/daemonset$, github.com/picketd/picket/internal/fleetinfo$]
+          allow: [*text, *spec, *protocol, &plan github.com/picketd/picket/internal/plan/, github.com/picketd/picket/internal/fleetinfo$]
+        manifest: # it decodes and validates, and needs no running agent
+          list-mode: lax
+          files: ["**/internal/manifest/**.go", "!$test"]
+          deny: *picket
+          allow: [*text, *spec, *protocol, *plan, &manifest github.com/picketd/picket/internal/manifest]
+        internal: # it knows no program
+          list-mode: lax
+          files: ["**/internal/{advice,dashboard,join,testkit}/**.go", "!$test"]
+          deny: *picket
+          allow: [&internal github.com/picketd/picket/internal/]
         logger: # every container has one, so it stays small
           list-mode: lax
           files: ["**/cmd/picket-logger/*.go", "!$test"]
@@ -60,41 +77,26 @@ linters:
           list-mode: lax
           files: ["**/cluster/**.go", "!$test"]
           deny: *picket
-          allow: [*sys, *protocol, github.com/picketd/picket/cluster/]
+          allow: [*sys, *pki, *protocol, github.com/picketd/picket/cluster/]
         cluster-internal: # they know nothing of hosts, objects or certificates
           list-mode: lax
           files: ["**/cluster/internal/{boltfile,merkle,overlay,seeds,streak,wire}/*.go", "!$test"]
           deny: *picket
           allow: [github.com/picketd/picket/cluster/internal/wire$, github.com/picketd/picket/internal/sys/file$]
-        manifest: # it decodes and validates, and needs no running agent
-          list-mode: lax
-          files: ["**/agent/{backup,manifest}/*.go", "!$test"]
-          deny: *picket
-          allow:
-            - *text
-            - *spec
-            - *protocol
-            - *daemonset
-            - &clustercidr github.com/picketd/picket/internal/manifest/clustercidr$
-            - &manifest github.com/picketd/picket/internal/manifest$
-            - github.com/picketd/picket/internal/plan/job$
         pod: # it runs one pod, and knows nothing of DaemonSets or other hosts
           list-mode: lax
           files: ["**/agent/pod/*.go", "!$test"]
           deny: *picket
-          allow: [*sys, *spec, *protocol, *manifest, &runtime github.com/picketd/picket/runtime$]
+          allow: [*text, *sys, *spec, *protocol, *manifest, &runtime github.com/picketd/picket/runtime$]
         api: # it reaches the agent only through its Backend interface
           list-mode: lax
           files: ["**/agent/api/**.go", "!**/apitest/*.go", "!$test"]
           deny: *picket
-          allow:
-            - &internal github.com/picketd/picket/internal/
-            - &fleetlevel github.com/picketd/picket/internal/protocol/fleetlevel$
-            - *backup
-            - *clustercidr
-            - *daemonset
-            - *manifest
-            - github.com/picketd/picket/agent/api/internal/
+          allow: [*internal, github.com/picketd/picket/agent/internal/cache$, github.com/picketd/picket/agent/api/internal/]
+        cache:
+          list-mode: lax
+          files: ["**/agent/internal/cache/*.go", "!$test"]
+          deny: *picket
         imageshare: # it moves blobs, and knows nothing of Kubernetes objects
           list-mode: lax
           files: ["**/agent/internal/images/imageshare/*.go", "!$test"]
@@ -104,40 +106,49 @@ linters:
           list-mode: lax
           files: ["**/agent/*.go", "**/agent/internal/**.go", "!**/agenttest/*.go", "!$test"]
           deny: *picket
-          allow: [*internal, *cluster, *pki, *runtime, github.com/picketd/picket/agent/]
+          allow: [*internal, *cluster, *runtime, github.com/picketd/picket/agent/]
+        below-the-api:
+          files: ["**/agent/internal/{model,configs,core}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/api, desc: use package cache}]
         # A folder of agent/internal imports only the folders before it (agent/doc.go).
-        before-metrics:
+        before-configs:
           files: ["**/agent/internal/model/**.go", "!$test"]
-          deny: [{pkg: github.com/picketd/picket/agent/internal/metrics, desc: &order it comes later in the order of agent/doc.go}]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/configs, desc: &order it comes later in the order of agent/doc.go}]
+        before-metrics:
+          files: ["**/agent/internal/{model,configs}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/metrics, desc: *order }]
         before-podapi:
-          files: ["**/agent/internal/{model,metrics}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/podapi, desc: *order }]
         before-fleet:
-          files: ["**/agent/internal/{model,metrics,podapi}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics,podapi}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/fleet, desc: *order }]
         before-core:
-          files: ["**/agent/internal/{model,metrics,podapi,fleet}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/core, desc: *order }]
         before-host:
-          files: ["**/agent/internal/{model,metrics,podapi,fleet,core}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/host, desc: *order }]
+        before-progress:
+          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host}/**.go", "!$test"]
+          deny: [{pkg: github.com/picketd/picket/agent/internal/progress, desc: *order }]
         before-network:
-          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/network, desc: *order }]
         before-store:
-          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/store, desc: *order }]
         before-images:
-          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network,store}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network,store}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/images, desc: *order }]
         before-trust:
-          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network,store,images}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network,store,images}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/trust, desc: *order }]
         before-workload:
-          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network,store,images,trust}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network,store,images,trust}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/workload, desc: *order }]
         before-filesync:
-          files: ["**/agent/internal/{model,metrics,podapi,fleet,core,host,network,store,images,trust,workload}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network,store,images,trust,workload}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/filesync, desc: *order }]
         harness: # only tests run simulations
           files: ["!$test"]
@@ -146,20 +157,11 @@ linters:
           list-mode: lax
           files: ["**/agent/internal/*/{endpoints,overwritten,quota}/*.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/core$, desc: only the loop and its managers use core.Env}]
-        clients: # they use the API, not the agent
+        client: # it uses the API, not the agent
           list-mode: lax
-          files: ["**/cmd/picket/**.go", "**/internal/{advice,dashboard,join}/**.go", "!$test"]
+          files: ["**/cmd/picket/**.go", "!$test"]
           deny: *picket
-          allow:
-            - *internal
-            - *backup
-            - *clustercidr
-            - *daemonset
-            - *fleetlevel
-            - *manifest
-            - *pki
-            - github.com/picketd/picket/cmd/picket/internal/
-            - github.com/picketd/picket/configs/charts$
+          allow: [*internal, github.com/picketd/picket/cmd/picket/internal/, github.com/picketd/picket/configs/charts$]
         cli: # it knows no command package
           list-mode: lax
           files: ["**/cmd/picket/internal/{cli,clitest,convert,credentials,deploy,failover,redact,start}/*.go", "!$test"]
@@ -207,7 +209,7 @@ linters:
           allow: [*text, *sys, *protocol, *manifest, github.com/picketd/picket/agent$]
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now
           list-mode: lax
-          files: ["**/internal/plan/daemonset/*.go", "**/internal/{job,spec/failureshare,spec/overrides,spec/podspec,spec/statusof,text/shortlist}/*.go", "!$test"]
+          files: ["**/internal/plan/**.go", "**/internal/{spec/failureshare,spec/overrides,spec/podspec,spec/statusof,text/shortlist}/*.go", "!$test"]
           deny: [{pkg: os}, {pkg: net$}, {pkg: net/http}, {pkg: sync}, {pkg: context}, {pkg: math/rand}, {pkg: crypto/rand}, {pkg: k8s.io/client-go}]
         everywhere:
           list-mode: lax
@@ -245,7 +247,7 @@ linters:
   exclusions:
     generated: strict
     rules:
-      - {path-except: (internal/plan/daemonset|internal/plan/job)/, linters: [forbidigo]}
+      - {path-except: internal/plan/, linters: [forbidigo]}
       - {path: _test\.go, linters: [forbidigo, errcheck]}
       # Fields of the Kubernetes API that are deprecated are still sent and read.
       - {linters: [staticcheck], text: 'SA1019: (opts\.OrphanDependents|node\.Spec\.\w+) '}

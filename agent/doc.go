@@ -2,23 +2,25 @@
 // the planner (package daemonset), saves the decision, passes it to one worker per pod (package pod), and publishes the result in the API's
 // cache. Everything else reads that cache.
 //
-// This package has only the names that other programs may use. The loop is in internal/wiring. It only waits for events, orders a round and
+// This package has the configuration, the composition of the managers, and the loop. The loop only waits for events, orders a round and
 // routes changes. Each subject has a Manager that runs on the loop's goroutine.
 // A folder of internal/ imports only the folders above it in this list:
 //
+//	cache     the objects that the API serves, and the writes that change them
 //	model     what an agent knows: objects, Nodes, pods, events and the state file
+//	configs   the contents of ConfigMaps and Secrets as a part of revisions
 //	metrics   what Prometheus scrapes
 //	podapi    tokens of pods, and their way to the API
 //	fleet     the connection to the other hosts
 //	core      what all managers share, and the way into the loop
-//	host      this host: its workloads' specs, pods, Secrets, conditions and reboots, and what other hosts report
+//	host      this host: its workloads' specs, pods, Secrets, conditions and reboots
+//	progress  what other hosts report about each workload
 //	network   pod ranges, and the addresses and endpoints of Services
 //	store     writes and their history, conflicts, backups, recovery, compaction, signatures, the fleet level and Leases
 //	images    digests of tags, and images from other hosts
 //	trust     joining, certificates, revocations and the audit log
 //	workload  planning of DaemonSets and Jobs, execution of the plans, and the comparison of new pods with old pods
 //	filesync  the manifests directory, and pruning
-//	wiring    the configuration, the composition of the managers, and the loop
 //
 // The tests that run whole agents are in the folder of their subject, and those of the loop are here. Their harness is internal/agenttest.
 //

@@ -21,7 +21,7 @@ func ProcessDir(socket string) string {
 	}
 	defer conn.Close()
 	peer, err := PeerOf(conn)
-	if err != nil || peer.Pid == 0 {
+	if err != nil {
 		return ""
 	}
 	return fmt.Sprintf("/proc/%d", peer.Pid)
