@@ -118,7 +118,7 @@ type imageCheckpoint struct {
 
 // toCheckpoint returns the machine's state for status.json.
 func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
-	s := checkpoint{Format: checkpointFormat, UID: string(m.pod.UID), Status: status, Containers: map[string]containerCheckpoint{}, Initialized: m.initialized}
+	s := checkpoint{Format: checkpointFormat, UID: string(m.pod.UID), Status: withoutUnstable(status), Containers: map[string]containerCheckpoint{}, Initialized: m.initialized}
 	s.Finished, s.OwnPolicies = m.finished, manifest.OverridesRestartPolicy(&m.pod.Spec)
 	for _, c := range m.containers {
 		k := containerCheckpoint{

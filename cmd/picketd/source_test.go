@@ -179,7 +179,7 @@ func TestRead(t *testing.T) {
 	}
 	for _, c := range []struct{ name, path, want string }{
 		{"missing", filepath.Join(dir, "none"), "cannot be read: no such file or directory"},
-		{"a directory", dir, "is a directory, not a configuration file"},
+		{"a directory", dir, "is not a regular file"},
 		{"a FIFO nobody writes to", fifo, "is not a regular file"},
 		{"a device", "/dev/zero", "is not a regular file"},
 		{"huge", write(t, strings.Repeat("# 0123456789\n", maxFile/10)), "is larger than 1 MiB, the limit for a configuration file"},

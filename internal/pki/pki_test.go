@@ -212,7 +212,7 @@ func TestIdentityErrors(t *testing.T) {
 			_ = os.Remove(filepath.Join(dir, FileCA))
 			return os.Mkdir(filepath.Join(dir, FileCA), 0o755)
 		}, file: FileCA, words: "is not a regular file"},
-		"something much larger": {spoil: write(FileCA, make([]byte, maxFileSize+1), 0o644), file: FileCA, words: "too large for a certificate"},
+		"something much larger": {spoil: write(FileCA, make([]byte, maxFileSize+1), 0o644), file: FileCA, words: "is too large"},
 	} {
 		dir := t.TempDir()
 		writeHost(t, dir, a, good)

@@ -197,3 +197,6 @@ func (b Backups) Restore(_ context.Context, objects []backup.Object, o backup.Op
 	}
 	return results, nil
 }
+
+// Write lets tests outside the agent implement Backend.OnWrite.
+type Write = cache.Write

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/internal/spec/hostlabels"
 )
 
 const (
@@ -25,15 +24,12 @@ func WebWithLogin(image, selector string) string {
 	return strings.Replace(text, "{name: web, image:", "{name: web, envFrom: [{secretRef: {name: login}}], image:", 1)
 }
 
-// WithPlainHosts runs a fleet of two doors and two plain hosts, the last with the restricted label zone=inner in its configuration.
+// WithPlainHosts runs a fleet of two doors and two plain hosts.
 func WithPlainHosts(t *testing.T, f func(t *testing.T, f *Fleet)) {
 	t.Helper()
 	WithFleet(t, 2, func(t *testing.T, fleet *Fleet) {
 		fleet.Add("host-03", false)
-		four := fleet.Prepare("host-04", false)
-		four.Config.Node.Labels[hostlabels.RestrictedPrefix+"zone"] = "inner"
-		fleet.Hosts = append(fleet.Hosts, four)
-		four.Boot()
+		fleet.Add("host-04", false)
 		fleet.Within(time.Minute, "all are ready", fleet.AllReady)
 		f(t, fleet)
 	})

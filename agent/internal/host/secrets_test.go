@@ -76,6 +76,10 @@ func TestRestrictedLabelsComeFromTheAPI(t *testing.T) {
 	longtest.SkipIfShort(t)
 	agenttest.WithPlainHosts(t, func(t *testing.T, f *agenttest.Fleet) {
 		door, labeled, configured := f.Hosts[0], f.Hosts[2], f.Hosts[3]
+		configured.Kill()
+		configured.Config.Node.Labels[hostlabels.RestrictedPrefix+"zone"] = "inner"
+		configured.Boot()
+
 		door.Apply(agenttest.LoginOf)
 		door.Apply(agenttest.WebWithLogin("busybox", hostlabels.RestrictedPrefix+"zone: inner"))
 		if door.After(time.Minute); len(configured.Running()) != 0 || configured.HasSecret("login") {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/model/pods"
+	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -50,7 +50,7 @@ func TestUpgradedHostsWaitForTheLastOne(t *testing.T) {
 		}
 
 		agenttest.ExpectErrorText(t, one.TryApply(agenttest.WebOf("busybox:2", "")), "upgrade picketd on host-02")
-		agenttest.ExpectErrorText(t, one.Delete(pods.Resource, "default", one.OwnPod().Name), "upgrade picketd on host-02")
+		agenttest.ExpectErrorText(t, one.Delete(objects.ResourceDaemonSets, "default", "web"), "upgrade picketd on host-02")
 
 		two.Becomes(fleetlevel.Known)
 		awaitEndOfHold(f)

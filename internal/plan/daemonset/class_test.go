@@ -47,7 +47,7 @@ func TestPlanNeedsNoOthers(t *testing.T) {
 		omitted++
 		self := Self{Node: drawNode(t)}
 		all := Plan(v, self, o, t0)
-		all.Awaited = nil // the caller adds the others as soon as a host is late
+		all.Awaited, all.Said.KnownBy = nil, nil // the caller adds the others if a host is late, or if a failed host counts
 		v.Others = nil
 		if none := Plan(v, self, o, t0); !reflect.DeepEqual(all, none) {
 			t.Fatalf("with the others:\n%+v\nwithout:\n%+v", all, none)

@@ -41,6 +41,7 @@ var allowedImports = map[string][]string{
 	"github.com/picketd/picket/internal/spec/statusof":     nil,
 	"github.com/picketd/picket/internal/text/shortlist":    nil,
 	"github.com/picketd/picket/internal/protocol/trial":    nil,
+	"github.com/picketd/picket/internal/protocol/whyinfo":  nil,
 	"github.com/picketd/picket/internal/spec/wavecheck":    nil,
 	"github.com/picketd/picket/internal/spec/window":       {"State", "Annotation"}, // not the parser, which reads time zones
 

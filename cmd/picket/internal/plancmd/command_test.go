@@ -19,7 +19,6 @@ import (
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/agent/api/apitest"
-	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
@@ -43,7 +42,7 @@ func startDoor(t *testing.T, applied string) *apitest.Host {
 		}
 		door.Cache.Set(apitest.Nodes, node)
 	}
-	door.Backend.OnWrite = func(w cache.Write) error {
+	door.Backend.OnWrite = func(w apitest.Write) error {
 		if !w.DryRun {
 			t.Errorf("a plan has changed %s", w.Name)
 		}
