@@ -272,16 +272,6 @@ func lookupResource(gv schema.GroupVersion, name string) *resource {
 	return nil
 }
 
-// lookupGroupResource returns a resource by group and name; only one version of each is served.
-func lookupGroupResource(gr schema.GroupResource) *resource {
-	for _, r := range resources {
-		if r.GroupResource() == gr {
-			return r
-		}
-	}
-	return nil
-}
-
 func (r *resource) GroupResource() schema.GroupResource {
 	return schema.GroupResource{Group: r.Group, Resource: r.Name}
 }

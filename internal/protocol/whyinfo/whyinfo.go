@@ -135,4 +135,3 @@ const (
 	WaveStuck   = "Stuck"   // it does not end by itself, because no host has tried the new revision, or cannot begin
 	WaveDone    = "Done"
 )
-
