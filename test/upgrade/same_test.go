@@ -136,6 +136,9 @@ func alike(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		maps.DeleteFunc(v, func(key string, _ any) bool { return slices.Contains(own, key) })
+		if _, isContainerStatus := v["restartCount"]; isContainerStatus {
+			delete(v, "volumeMounts") // only the pod's host knows them
+		}
 		for key := range v {
 			v[key] = alike(v[key])
 		}

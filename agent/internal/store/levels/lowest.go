@@ -36,20 +36,23 @@ func (m *Manager) hasUserObjects() bool {
 
 // ReviewHold begins or ends core.Env.Hold, after a change of the hosts or of the stored level.
 func (m *Manager) ReviewHold() {
-	wasHeld := m.Hold != nil
+	wasHeld, wasWaiting := m.Hold != nil, m.isWaitingForHosts()
 	m.Hold = m.findHold()
 	if m.isBelowLowest() {
 		m.nextLevelCheck = instant.Sooner(m.nextLevelCheck, m.Now().Add(holdPoll))
 	}
 
-	switch isHeld := m.Hold != nil; {
-	case isHeld && !wasHeld:
+	switch {
+	case m.isWaitingForHosts() && !wasWaiting:
 		m.Warn(reasons.UpgradeIncomplete, fmt.Errorf("this host applies no changes, and its containers keep running, because %s", m.Hold))
-	case wasHeld && !isHeld:
+	case wasHeld && m.Hold == nil:
 		m.Log.Info("all hosts are upgraded; this host applies changes again")
 		m.resume()
 	}
 }
+
+// isWaitingForHosts reports whether a hold needs the user. Without missing hosts, a door ends it within seconds.
+func (m *Manager) isWaitingForHosts() bool { return m.Hold != nil && len(m.Hold.Hosts) > 0 }
 
 // findHold returns nil if this host may apply changes.
 func (m *Manager) findHold() *fleetlevel.Hold {
