@@ -193,6 +193,9 @@ func (f *fleet) raise(old, now build) {
 	if old.level == now.level {
 		return // without a new format, the old release is not outdated
 	}
+	if !old.runsBesideThisSource() {
+		return
+	}
 
 	before = f.processes()
 	logged := len(three.Log())
@@ -200,7 +203,7 @@ func (f *fleet) raise(old, now build) {
 	f.Must(three.Restart(f.T.Context()))
 	f.Eventually("an outdated agent does not say what to install", func() error {
 		text := three.Log()[logged:]
-		said := regexp.MustCompile(`.*(PicketdOutdated|UnreadableObject).*install.*`).FindString(text)
+		said := regexp.MustCompile(`.*PicketdOutdated.*install.*`).FindString(text)
 		if said == "" {
 			return errors.New(text)
 		}
@@ -223,8 +226,7 @@ func (f *fleet) unchanged(before map[string]string) {
 	}
 }
 
-// runOn compares those processes only that there were before. The first release does not know that it is outdated: it prepares pods, which
-// never get their turn.
+// runOn compares only the processes that there were before.
 func (f *fleet) runOn(before map[string]string) {
 	f.T.Helper()
 	now := f.processes()
