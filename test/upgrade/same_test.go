@@ -18,6 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/scripts/lab"
 )
 
@@ -82,6 +83,9 @@ func objectsOf(ctx context.Context, h *lab.Host) (map[string]any, error) {
 				}
 				if r.Kind == "Namespace" { // those that every fleet has are as old as the host that shows them
 					o.SetCreationTimestamp(metav1.Time{})
+				}
+				if r.Kind == "Pod" { // a release without overrides has copied the annotation, which only the pod's host knows
+					unstructured.RemoveNestedField(o.Object, "metadata", "annotations", overrides.Annotation)
 				}
 				objects[o.GetNamespace()+"/"+o.GetName()] = alike(o.Object)
 			}

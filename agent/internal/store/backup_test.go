@@ -115,9 +115,10 @@ func TestAllStateIsLostAndRestored(t *testing.T) {
 			}
 		}
 		time.Sleep(5 * time.Minute)
+		before := shown(one.Host)
 		down.Kill()
 		time.Sleep(time.Minute)
-		before, file := shown(one.Host), f.Hosts[1].Backup()
+		file := f.Hosts[1].Backup()
 		if len(file.Problems) > 0 {
 			t.Error(file.Problems)
 		}
