@@ -36,7 +36,9 @@ import (
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/prunedlog"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
@@ -216,6 +218,7 @@ func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*whyinfo.
 		statuses []daemonset.Status
 		course   daemonset.WaveProgress
 	)
+	var hold *fleetlevel.Hold
 	if err := b.Loop.Do(ctx, func() error {
 		known, ok := b.Loop.Specs.Entries[name]
 		if !ok || known.Object == nil || known.Job != nil {
@@ -223,6 +226,7 @@ func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*whyinfo.
 		}
 		d, statuses, course = *known, b.Loop.Progress.StatusesOf(known), b.Loop.Progress.CourseOf(known)
 		d.Object = d.Object.DeepCopy() // the loop modifies its status
+		hold = b.Loop.Hold
 		return nil
 	}); err != nil {
 		return nil, err
@@ -242,6 +246,9 @@ func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*whyinfo.
 	course.Failure = d.Failure()
 	why := daemonset.NewWhy(d.Object, d.Revisions, statuses, hosts, course)
 	why.Generation = d.ShownGeneration
+	if hold != nil {
+		why.Rollout.State, why.Rollout.Message, why.Rollout.Command = reasons.Blocked, hold.String(), "picket status"
+	}
 	tags.ImagesOfRevision(b.Loop.Tags.Digests.Get(name), specs.CurrentRevision(d.Revisions)).Explain(why, statuses)
 	return why, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
@@ -79,6 +80,34 @@ func TestAChangeDuringAHoldWaits(t *testing.T) {
 
 		two.Becomes(fleetlevel.Known)
 		f.RollsOut(time.Minute, "busybox:2", 1)
+	})
+}
+
+// A restarted host sends no status of a DaemonSet during a hold. That must not lead to the advice to delete that host.
+func TestStatusDuringAHoldNamesOnlyTheUpgrade(t *testing.T) {
+	withHalfUpgradedFleet(t, func(t *testing.T, f *agenttest.Fleet) {
+		one := f.Hosts[0]
+		for _, h := range f.Hosts {
+			h.Kill()
+		}
+		for _, h := range f.Hosts {
+			h.Boot()
+		}
+		one.After(time.Minute)
+
+		why, err := one.Backend().Why(t.Context(), agenttest.Web)
+		f.Must(err)
+		if !strings.Contains(why.Rollout.Message, "upgrade picketd on host-02") || why.Rollout.Command != "picket status" {
+			t.Errorf("picket why shows %+v", why.Rollout)
+		}
+
+		level := one.Levels()
+		sets := []report.DaemonSet{{DaemonSet: one.DaemonSet("web"), Why: why}}
+		status := report.Build(report.Input{Level: &level, DaemonSets: sets})
+		status.Conclude(t.Context(), sets, nil, time.Now()) // as for Ansible
+		if len(status.Problems) != 1 || status.Problems[0].Reason != reasons.UpgradeIncomplete {
+			t.Errorf("picket status shows %+v", status.Problems)
+		}
 	})
 }
 

@@ -42,6 +42,10 @@ func (s *Status) Conclude(ctx context.Context, sets []DaemonSet, e Evidence, now
 			p.Final = p.Since != nil && now.Sub(p.Since.Time) >= refusalPatience
 		}
 	}
+	if isHeld(s.Formats) {
+		return // the report has no daemon sets
+	}
+
 	j := judge{evidence: e, now: now, othersStart: slices.ContainsFunc(sets, isStillStarting)}
 	for i, ds := range sets {
 		s.DaemonSets[i].Progress = countedProgress(s.DaemonSets[i])

@@ -53,6 +53,10 @@ func Build(in Input) *Status {
 	s.addRangeOverlaps(in.Nodes)
 	s.addDoors(in.Nodes, in.Host)
 	s.addPrunable(in.Prune)
+	if isHeld(in.Level) {
+		return s // upgraded hosts report no pods, so all advice about workloads would be wrong
+	}
+
 	s.addProtection(in)
 	s.addImages(in.ImagesAtRisk, in.DaemonSets, in.Nodes)
 	for _, ds := range in.DaemonSets {

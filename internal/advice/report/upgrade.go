@@ -5,13 +5,15 @@ import (
 	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
+func isHeld(level *fleetlevel.Status) bool { return level != nil && level.Hold != nil }
+
 // addHold reports that the responding host applies no changes until other hosts are upgraded.
 func (s *Status) addHold(level *fleetlevel.Status) {
-	if level == nil || level.Hold == nil {
+	if !isHeld(level) {
 		return
 	}
 
-	const effect = "Until then, the upgraded hosts apply no changes, and their containers keep running"
+	const effect = "Until then, the upgraded hosts keep their containers running, but apply no changes and report no pods"
 	p := Problem{Reason: reasons.UpgradeIncomplete, Hosts: level.Hold.Hosts}
 	if len(p.Hosts) == 0 {
 		p.Message = "all hosts are upgraded, but no door has finished the upgrade. " + effect
