@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/prune"
 )
 
@@ -49,6 +52,8 @@ func TestUnstablePodsAreProblems(t *testing.T) {
 	node.Status.Conditions = append(node.Status.Conditions, corev1.NodeCondition{
 		Type: daemonset.NodePodsUnstable, Status: corev1.ConditionTrue, Message: daemonset.UnstablePodsMessage([]types.NamespacedName{{Namespace: "default", Name: pod.Name}}),
 	})
+	found := map[string][]finding.Finding{reasons.PodsUnstable: {{Namespace: "default", Pod: pod.Name, Message: "the pod is unstable"}}}
+	metav1.SetMetaDataAnnotation(&node.ObjectMeta, finding.Annotation, finding.Encode(found))
 	s.Cache.Set(apitest.Nodes, node)
 	b.reads("1 problem", lastLineOfUnstable)
 }
