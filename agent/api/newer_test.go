@@ -36,7 +36,7 @@ func TestChangeThroughANewerHost(t *testing.T) {
 		})
 	}
 	newer := f.Host("host-02")
-	newer.Backend.OnWrite = func(w cache.Write) error { // host-01 hears of it
+	newer.Backend.OnWrite = func(w cache.Write) error { // host-01 receives the write
 		f.Host("host-01").Cache.Set(apitest.ConfigMaps, w.Object.DeepCopyObject().(cache.Object))
 		return nil
 	}

@@ -26,7 +26,7 @@ type model struct {
 	begun      []action
 	faults     bool
 	everExited map[string]bool
-	missed     bool            // an exit was not heard
+	missed     bool            // an exit event was lost
 	warm       bool            // the pod may not run yet
 	published  bool            // its host ports are
 	done       map[string]bool // init containers that have done their work since the host was booted

@@ -335,7 +335,7 @@ func TestUpdateGoesOnWithoutAHelplessHost(t *testing.T) {
 	})
 }
 
-// A host that is heard, and cannot keep a record of its pods, say, is named as unresponsive. It catches up later.
+// A reachable host that cannot save the records of its pods is reported as unresponsive. It catches up later.
 func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
 		f.RunWeb(3)

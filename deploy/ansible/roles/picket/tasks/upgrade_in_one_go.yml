@@ -1,5 +1,5 @@
-# Only the last release runs beside this one. Upgraded hosts apply no changes while the fleet has an earlier release, so no host restarts
-# before all hosts have the new programs.
+# Only the last release runs beside this one. Upgraded hosts apply no changes while the fleet has an earlier release, so all hosts are
+# upgraded before the first check of the fleet's health.
 - name: Ask which releases the fleet runs
   ansible.builtin.command:
     argv: [picket, get, --raw=/apis/picket.io/v1/fleetlevel]
