@@ -193,8 +193,8 @@ func (f *fleet) raise(old, now build) {
 	if old.level == now.level {
 		return // without a new format, the old release is not outdated
 	}
-	if !old.runsBesideThisSource() {
-		return
+	if old.level == 0 {
+		return // the first release removes containers with long IDs
 	}
 
 	before = f.processes()
