@@ -45,22 +45,27 @@ func (m *Manager) ChangeStatus(change func(*nodes.Status)) {
 }
 
 // UpdatePressure processes a measurement of this host's resources. When disk pressure begins, it triggers the image garbage collection.
-func (m *Manager) UpdatePressure(s hostinfo.Supplies) {
+func (m *Manager) UpdatePressure(s hostinfo.Supplies) nodes.PressureSample {
 	short, why := m.shortages.Thresholds.Check(s)
+	conditions := m.shortages.Update(short, m.Now())
+	sample := nodes.NewPressureSample(short, conditions, m.Now())
+
 	changed := m.Status
-	for i, on := range m.shortages.Update(short, m.Now()) {
+	for i, on := range conditions {
 		if p := &changed.Pressures[i]; p.On != on {
 			p.On = on
 			m.recordPressure(nodes.Pressure(i), on, why)
 		}
 	}
 	if changed == m.Status {
-		return
+		return sample
 	}
+
 	if changed.Pressures[nodes.DiskPressure].On && !m.Status.Pressures[nodes.DiskPressure].On {
 		chans.Signal(m.DiskPressureBegan)
 	}
 	m.ChangeStatus(func(w *nodes.Status) { w.Pressures = changed.Pressures })
+	return sample
 }
 
 func (m *Manager) recordPressure(p nodes.Pressure, on bool, why string) {

@@ -56,6 +56,22 @@ const (
 	pressureTransition = 5 * time.Minute
 )
 
+// PressureLevel is the state of one resource.
+type PressureLevel uint8
+
+// These are the levels.
+const (
+	Sufficient PressureLevel = iota // the condition is false
+	Short                           // the resource is below its threshold
+	Recovering                      // the shortage has ended, but the condition is still true
+)
+
+// PressureSample is one measurement of all resources.
+type PressureSample struct {
+	At     time.Time
+	Levels [pressureKinds]PressureLevel
+}
+
 // Shortages records when each resource was last low. A condition becomes true immediately, and false after the transition time.
 type Shortages struct {
 	Thresholds Thresholds
@@ -74,6 +90,20 @@ func (s *Shortages) Update(short [pressureKinds]bool, now time.Time) (conditions
 		conditions[p] = s.of[p].update(short[p], now)
 	}
 	return conditions
+}
+
+// NewPressureSample combines the argument and the result of Shortages.Update.
+func NewPressureSample(short, conditions [pressureKinds]bool, now time.Time) PressureSample {
+	sample := PressureSample{At: now}
+	for p := range sample.Levels {
+		switch {
+		case short[p]:
+			sample.Levels[p] = Short
+		case conditions[p]:
+			sample.Levels[p] = Recovering
+		}
+	}
+	return sample
 }
 
 func (s *shortage) update(short bool, now time.Time) bool {
