@@ -123,6 +123,9 @@ func (c Comparison) Rows() (rows []ComparisonRow) {
 		add(row.title, cell(row.Old), cell(row.New), row.Signal)
 	}
 	add("Other daemons", "", "", c.Neighbors)
+	if c.Pressure.Verdict == anomaly.Anomaly {
+		add("Host pressure", "", "", c.Pressure)
+	}
 	return rows
 }
 

@@ -8,7 +8,8 @@ import (
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
-// This file lets the comparison of a new pod with the old pod prolong the soak time. It never fails a revision.
+// This file lets the comparison of a new pod with the old pod, and new pressure on the host, prolong the soak time. Neither
+// fails a revision.
 
 // anomalyShare: a wave after the first is held if one in so many of its hosts has an anomaly. Among hundreds, some host always has one.
 const anomalyShare = 4
@@ -22,7 +23,8 @@ func (p *planner) isCompared(pod Pod) bool {
 }
 
 func (p *planner) hasAnomaly(pod Pod) bool {
-	return p.comparison == anomaly.Anomalous && p.isCurrent(pod)
+	isAnomalous := p.comparison == anomaly.Anomalous || p.pressure.HasBegun
+	return isAnomalous && p.isCurrent(pod)
 }
 
 // comparisonReport returns the facts of the comparison for this host's status. An anomaly stays there after its wave has ended.
@@ -36,22 +38,46 @@ func (p *planner) comparisonReport(pod Pod) (facts trial.Health) {
 	return facts
 }
 
-// comparisonCause returns why a pod that has had its soak time still keeps its wave open; zero if it does not.
+// comparisonCause returns why a pod that has had its soak time still keeps its wave open; zero if it does not. It sets MeasurePressure.
 func (p *planner) comparisonCause(pod Pod) cause {
 	holds := protect.AnomalyPolicy(p.view.DaemonSet.Annotations) == protect.AnomalyHold
-	if !holds || !p.isCompared(pod) || p.comparison == anomaly.Unnoticed {
+	signalsMayHold := holds && p.comparison != anomaly.Unnoticed
+	pressureMayHold := p.pressure.HasBegun || p.awaitsPressure(pod)
+	mayHold := signalsMayHold || pressureMayHold
+	if !mayHold || !p.isCompared(pod) {
 		return cause{}
 	}
-	isAccepted, isShare := p.weighAnomalies()
 	isLastWithHosts := p.rule.othersFinished() && !p.isProtectedCanary()
+	if isLastWithHosts || p.needsNoWaves() { // no wave needs to be protected from this revision
+		return cause{}
+	}
+
+	// Pressure harms all daemons of a host. So it also holds a fix, and a wave that follows a promotion.
+	isAccepted, isShare := p.weighAnomalies()
+	isEnough := p.ownWave() == 1 || isShare
 	switch {
-	case isAccepted, isLastWithHosts, p.needsNoWaves(), p.isFix(): // no wave needs to be protected from this revision
+	case p.pressure.HasBegun && isEnough:
+		return cause{code: codeAnomaly}
+	case p.awaitsPressure(pod):
+		p.MeasurePressure = true
+		return cause{code: CodeSoaking, detail: formatTime(p.attempt.earliestSoakEnd(pod))} // as before, so no status is sent
+	case !signalsMayHold, isAccepted, p.isFix(): // the comparison with the old pod does not count
 	case p.comparison == anomaly.Pending:
 		return cause{code: codeComparing}
-	case p.ownWave() == 1, isShare:
+	case isEnough:
 		return cause{code: codeAnomaly}
 	}
 	return cause{}
+}
+
+// awaitsPressure reports whether the last measurement of the host's resources is too old to let the wave end.
+func (p *planner) awaitsPressure(pod Pod) bool {
+	if !p.pressure.IsWatched {
+		return false
+	}
+	end := p.attempt.soakEnd(pod)
+	precedesEnd := p.hasPassed(end) && p.pressure.Measured.Before(end)
+	return precedesEnd || p.pressure.Measured.IsZero()
 }
 
 // isFix reports whether most old pods were failing before the update began, and still are.

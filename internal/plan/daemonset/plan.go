@@ -19,7 +19,7 @@ import (
 // and it does not change its arguments. The caller saves the persistent parts of the Decision, executes the actions, and calls Plan again
 // after a change or at WakeUp.
 func Plan(v View, self Self, o Observed, now time.Time) Decision {
-	p := planner{others: v.Others, peers: v.Peers, warm: o.Warm, comparison: o.Comparison, deleted: map[string]bool{}}
+	p := planner{others: v.Others, peers: v.Peers, warm: o.Warm, comparison: o.Comparison, pressure: o.Pressure, deleted: map[string]bool{}}
 	v.Others, v.Peers = nil, nil
 	p.situation = situation{view: v, self: self, now: now, pods: oldestFirst(o.Pods)}
 	p.attempt = attempt{situation: &p.situation, m: &p.Memory, peers: p.summarizePeers}
@@ -83,6 +83,7 @@ type planner struct {
 	startup      StartupState
 	lostDisk     bool
 	comparison   anomaly.State
+	pressure     anomaly.Pressure
 	rule         Turn
 	ruling       Ruling
 	own          SelfState

@@ -30,7 +30,7 @@ var allowedImports = map[string][]string{
 	"time":            {"Time", "Duration", "Millisecond", "Second", "Minute", "RFC3339", "Unix", "ParseDuration", "Parse", "TimeOnly"},
 
 	"github.com/google/uuid":                               {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
-	"github.com/picketd/picket/internal/protocol/anomaly":  {"Anomalous", "Ignored", "Pending", "State", "Unnoticed"},
+	"github.com/picketd/picket/internal/protocol/anomaly":  {"Anomalous", "Ignored", "Pending", "Pressure", "State", "Unnoticed"},
 	"github.com/picketd/picket/internal/protocol/failure":  nil,
 	"github.com/picketd/picket/internal/spec/failureshare": nil,
 	"github.com/picketd/picket/internal/spec/overrides":    nil,

@@ -78,6 +78,8 @@ type Observed struct {
 	LostDisk bool
 	// Comparison is the state of the comparison of the host's new pod with its old pod.
 	Comparison anomaly.State
+	// Pressure is the state of the host's resources since the new pod was created.
+	Pressure anomaly.Pressure
 	// Warm are the pods that were created ahead of the host's turn, and the revisions whose images were pulled.
 	Warm []Warm
 	// Evictions has the timer of each NoExecute taint that is tolerated for a limited time, keyed by taint ("key=value:NoExecute").
@@ -214,6 +216,8 @@ type Decision struct {
 	Untried bool
 	// Rollback: the update has failed, and a door must write the previous revision.
 	Rollback bool
+	// MeasurePressure: the pod's soak time ends as soon as Observed.Pressure has a newer measurement.
+	MeasurePressure bool
 	// WakeUp is when to call Plan again even if nothing has changed; zero: never.
 	WakeUp time.Time
 }

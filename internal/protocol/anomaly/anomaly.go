@@ -77,6 +77,8 @@ type Result struct {
 	Neighbors Signal    `json:"neighbors"`
 	CPU       Signal    `json:"cpuCores"`
 	Memory    Signal    `json:"memoryBytes"`
+	// Pressure is zero unless it is an anomaly.
+	Pressure Signal `json:"pressure,omitzero"`
 	// FailingNeighbors are the DaemonSets of an anomaly of Neighbors.
 	FailingNeighbors []string `json:"failingNeighbors,omitempty"`
 	// Lines are the last error lines of a pod with an anomaly.
@@ -86,7 +88,7 @@ type Result struct {
 }
 
 // judged returns the signals that can show an anomaly.
-func (r *Result) judged() []*Signal { return []*Signal{&r.Sent, &r.Errors, &r.Neighbors} }
+func (r *Result) judged() []*Signal { return []*Signal{&r.Pressure, &r.Sent, &r.Errors, &r.Neighbors} }
 
 // Brief returns that of the first anomaly that can hold an update; "" if there is none.
 func (r Result) Brief() string {
@@ -148,6 +150,8 @@ type Input struct {
 	Neighbors                []Neighbor
 	// IsReturn is set if the new pod's revision has run on all hosts before. The old pod may then be the one that was wrong.
 	IsReturn bool
+	// Pressure is the result of JudgePressure.
+	Pressure Signal
 }
 
 // Compare judges the new pod.
@@ -176,6 +180,7 @@ func Compare(in Input, now time.Time) Result {
 	if in.IsReturn {
 		r.excuseReturn()
 	}
+	r.Pressure = in.Pressure // it does not depend on the old pod, so a return does not excuse it
 	if len(r.Findings()) > 0 {
 		r.Lines = in.New.Log.LastErrors
 	}
