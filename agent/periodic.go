@@ -339,10 +339,14 @@ func (k *Housekeeper) logsTask() periodicTask {
 // pressureTask measures the host's free resources, and reports the problems of its pod network.
 func (k *Housekeeper) pressureTask(p *Platform) periodicTask {
 	imagefs := ""
-	return periodicTask{interval: PressureInterval, atStart: true, run: func(ctx context.Context) error {
-		if dir, err := k.imageStore(ctx); err == nil { // while containerd is unreachable, the last directory is used
+	comparison := k.Loop.Rollout.Comparison
+	return periodicTask{interval: PressureInterval, atStart: true, wake: [2]<-chan struct{}{comparison.PressureWanted}, run: func(ctx context.Context) error {
+		dir, err := k.imageStore(ctx)
+		if err == nil { // while containerd is unreachable, the last directory is used
 			imagefs = dir
 		}
+		lacksImagefs := imagefs == "" && errors.Is(err, runtime.ErrUnavailable)
+
 		r := p.Measure(k.dataDir, imagefs)
 		k.reportPassedRules()
 		refused := nodes.Shorten(k.Runtime.NetworkRefused())
@@ -351,7 +355,10 @@ func (k *Housekeeper) pressureTask(p *Platform) periodicTask {
 			outdated = nodes.Shorten(bridge.DescribeOutdated(core.OwnPods(k.Loop.Env), podRange.Outdated))
 		}
 		_ = k.Loop.Do(ctx, func() error { // after an error the loop has ended, or the next measurement reports it
-			k.Loop.Hosts.UpdatePressure(r)
+			sample := k.Loop.Hosts.UpdatePressure(r)
+			if !lacksImagefs { // otherwise a restart could end the hold of a wave
+				comparison.ObservePressure(sample)
+			}
 			k.Loop.Hosts.SetProblem(condition.PodNetworkRefused, reasons.ForwardingRefused, refused)
 			k.Loop.Hosts.SetProblem(condition.PodRangeUnusable, reasons.SetupFailed, nodes.MessageOf(podRange.Err))
 			k.Loop.Hosts.SetProblem(condition.PodRouteDiverted, reasons.PodRouteDiverted, nodes.Shorten(podRange.Diversion))

@@ -123,6 +123,9 @@ func (h *Host) Press(r hostinfo.Supplies) {
 	}
 }
 
+// Supply has the host find r at its next measurement, and from then on.
+func (h *Host) Supply(r hostinfo.Supplies) { h.supplies.Store(&r) }
+
 // FullDisk is a host whose nodefs has a twentieth left.
 var FullDisk = hostinfo.Supplies{Nodefs: hostinfo.Supply{Total: 100, Free: 5}}
 

@@ -229,7 +229,7 @@ var blockedFamily = family[*appsv1.DaemonSet]{
 		if protect.IsOn(ds.Annotations) {
 			possible = slices.Concat(possible, []string{reasons.RemovalHeld})
 		}
-		if protect.AnomalyPolicy(ds.Annotations) == protect.AnomalyHold {
+		if protect.AnomalyPolicy(ds.Annotations) != protect.AnomalyIgnore {
 			possible = slices.Concat(possible, []string{reasons.AnomalyHeld})
 		}
 		if ds.Annotations[wavecheck.Annotation] != "" {

@@ -293,6 +293,8 @@ type Memory struct {
 	Ports []corev1.ContainerPort `json:",omitempty"`
 	// HeldPorts are the host ports that the DaemonSet has had on this host, the latest first. Earlier releases ignore and drop the field.
 	HeldPorts []corev1.ContainerPort `json:",omitempty"`
+	// Pressure is absent if an earlier release has created the pod. Pressure then does not hold its wave.
+	Pressure PressureWatch `json:",omitzero"`
 }
 
 // BeginsTurn reports whether the change from m to now begins the host's turn in an update. That must be on disk before it is announced.

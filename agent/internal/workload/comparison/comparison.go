@@ -3,6 +3,7 @@
 package comparison
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/progress"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/anomaly"
@@ -34,6 +36,10 @@ type Manager struct {
 
 	// Wake asks for a call of Measure, because the log of a replaced pod is about to expire.
 	Wake chan struct{}
+	// PressureWanted asks for a measurement of the host's resources, and a call of ObservePressure.
+	PressureWanted chan struct{}
+
+	pressure nodes.PressureSample // owned by the loop
 
 	mu       sync.Mutex
 	subjects map[types.NamespacedName]subject // written by the loop
@@ -61,6 +67,7 @@ type subject struct {
 	phase             phase
 	soak              time.Duration
 	ran               string // see ranEverywhere
+	pressure          anomaly.Signal
 }
 
 type result struct {
@@ -72,7 +79,8 @@ type result struct {
 // New returns a Manager.
 func New(env *core.Env, specs *specs.Manager, localPods *localpods.Manager, progress *progress.Manager) *Manager {
 	return &Manager{
-		Env: env, specs: specs, localPods: localPods, progress: progress, Wake: make(chan struct{}, 1),
+		Env: env, specs: specs, localPods: localPods, progress: progress,
+		Wake: make(chan struct{}, 1), PressureWanted: make(chan struct{}, 1),
 		subjects: map[types.NamespacedName]subject{}, results: map[types.NamespacedName]result{}, watches: map[types.NamespacedName]*watch{},
 	}
 }
@@ -94,6 +102,10 @@ func (m *Manager) Follow(name types.NamespacedName, d *specs.Entry) {
 	if s != m.subjects[name] && s.pod != "" {
 		chans.Signal(m.Wake)
 	}
+	// A measurement between two pods shows which of them has caused a pressure.
+	if s.pod != m.subjects[name].pod {
+		chans.Signal(m.PressureWanted)
+	}
 	m.subjects[name] = s
 }
 
@@ -105,15 +117,22 @@ func (m *Manager) subjectOf(d *specs.Entry) subject {
 	}
 	s.pod, s.podName, s.revision, s.available, s.works = own.PodUID, h.Pod.Name, own.Revision, own.Available, works(own)
 	s.kept = own.Kept
-	wave, stage := daemonset.WaveOf(d.Waves, m.Node.Current.Labels), d.Common.Stage
-	isWaveOver := stage.HasEnded(wave) || stage.IsReleased()
+	s.pressure = anomaly.JudgePressure(d.Memory.Pressure.NewConditions())
 	switch {
 	case own.Trial.Health.Has(trial.Compared):
-		s.phase, s.soak = phaseCompared, anomaly.SoakOf(d.Waves[wave-1].Soak)
-	case own.Updated && isWaveOver:
+		s.phase, s.soak = phaseCompared, anomaly.SoakOf(d.Waves[m.waveOf(d)-1].Soak)
+	case own.Updated && m.isWaveOver(d):
 		s.phase = phasePassed
 	}
 	return s
+}
+
+func (m *Manager) waveOf(d *specs.Entry) uint {
+	return daemonset.WaveOf(d.Waves, m.Node.Current.Labels)
+}
+
+func (m *Manager) isWaveOver(d *specs.Entry) bool {
+	return d.Common.Stage.HasEnded(m.waveOf(d)) || d.Common.Stage.IsReleased()
 }
 
 // StateOf returns the planner's fact about the pods of a DaemonSet on this host. It runs in the loop.
@@ -138,11 +157,13 @@ func (m *Manager) StateOf(name types.NamespacedName, d *specs.Entry, pods []daem
 }
 
 // NameAnomaly adds to this host's status which anomaly holds its wave, if one does. It runs in the loop.
-func (m *Manager) NameAnomaly(name types.NamespacedName, s *daemonset.Status) {
+func (m *Manager) NameAnomaly(name types.NamespacedName, d *specs.Entry, s *daemonset.Status) {
 	if s.Code.String() != reasons.Anomaly {
 		return
 	}
-	s.Detail, s.Reason = m.resultOf(name).Brief(), ""
+	pressure := anomaly.JudgePressure(m.currentPressureWatch(d).NewConditions()) // the result may not have it yet
+	s.Detail = cmp.Or(pressure.Brief, m.resultOf(name).Brief())
+	s.Reason = ""
 	s.Reason = s.Explain(name.Name)
 }
 

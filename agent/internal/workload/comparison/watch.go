@@ -164,7 +164,7 @@ func (m *Manager) compare(ctx context.Context, w *watch, s subject) {
 	r := anomaly.Compare(anomaly.Input{
 		Old: w.Old, New: w.current.Activity, NoBaseline: w.NoBaseline,
 		Began: w.Began, Started: w.Started, Observed: w.current.since, Soak: s.soak, Neighbors: neighbors,
-		IsReturn: isReturn,
+		IsReturn: isReturn, Pressure: s.pressure,
 	}, now).Sustaining(w.Result)
 	was, is := w.Result.State(), r.State()
 	isFromEarlierAgent := w.Result.At.Before(w.current.since)

@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/sys/chans"
 )
 
 // This file executes the decisions of the planner.
@@ -26,10 +27,14 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	if !decision.WakeUp.IsZero() {
 		d.WakeUpBy(decision.WakeUp)
 	}
+	if decision.MeasurePressure {
+		chans.Signal(m.Comparison.PressureWanted)
+	}
 
 	// A turn begins only if that is on disk, because other hosts rely on it after a crash. Everything else continues on a full disk.
 	memory := d.Memory
 	memory.Failures, memory.Evictions, memory.Rollout = decision.Failures, decision.Evictions, decision.Memory
+	memory.Pressure = m.Comparison.NextPressureWatch(d, decision.Actions)
 	beginsTurn := d.Memory.BeginsTurn(memory)
 	if err := m.saveMemory(name, d, memory); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))

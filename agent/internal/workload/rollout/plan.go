@@ -114,7 +114,7 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	}
 
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
-	m.Comparison.NameAnomaly(name, &decision.Status)
+	m.Comparison.NameAnomaly(name, d, &decision.Status)
 	m.Comparison.ReportWarning(name, d, &decision.Status)
 
 	// The pace excludes the disk writes of executeDecision. A host that no status lets act can collect statuses for longer.

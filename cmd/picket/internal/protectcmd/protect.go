@@ -43,7 +43,7 @@ func NewProtectCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			Each canary compares its new pod with the old pod, and warns if the daemon sends much less, keeps logging errors or makes
 			another daemon fail. With --strict, such an anomaly holds the update until it has ended, or until you undo or promote the update.
 			Warnings in a log hold an update only if the daemon also sends less. A return to a revision that has run on all hosts is held
-			only if it sends nothing.
+			only if it sends nothing. Disk, memory or PID pressure that begins on a canary holds the update even without --strict.
 
 			The command sets the key protect of the ConfigMap ` + protect.Namespace + `/` + protect.ConfigMap + `, and restarts no container.
 			Only admins can run it.`),
