@@ -42,7 +42,14 @@ func request(m *agenttest.ModelFleet, client axisValue, method, id string, conte
 
 // applyObject does what `apply` does with one object, on the client or on the server.
 func applyObject(m *agenttest.ModelFleet, client axisValue, id string, annotations, doc agenttest.JSONMap) error {
-	doc["kind"], doc["metadata"] = path.Dir(id), agenttest.JSONMap{"name": path.Base(id), "namespace": "default", "annotations": annotations}
+	metadata := agenttest.JSONMap{"name": path.Base(id), "namespace": "default", "annotations": annotations}
+	given, _ := doc["metadata"].(agenttest.JSONMap)
+	if labels, ok := given["labels"]; ok {
+		metadata["labels"] = labels
+	}
+	doc["kind"] = path.Dir(id)
+	doc["metadata"] = metadata
+
 	if client == viaServerSide {
 		return request(m, client, http.MethodPatch, id, types.ApplyPatchType, m.Encode(doc))
 	}
