@@ -8,32 +8,63 @@ import (
 	"testing"
 	"time"
 
-	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
 // TestProtectionModel tests that no write to a protected DaemonSet, or to what its pods read, changes a pod outside the canaries before
-// they have passed. See docs/design/testing.md. This file draws a sequence, protection_run_test.go runs it, and
-// protection_nodes_test.go changes its Nodes.
+// they have passed. See docs/design/testing.md. This file draws a sequence. The other files are:
+//
+//	protection_edges_test.go     draws the edge cases
+//	protection_print_test.go     prints a sequence
+//	protection_run_test.go       the fleet, and the invariants of its containers
+//	protection_reports_test.go   the invariants of what clients report
+//	protection_steps_test.go     a change, from its write to its end
+//	protection_apply_test.go     the user's manifests
+//	protection_recreate_test.go  objects that are deleted and created again
+//	protection_nodes_test.go     taints, cordons and labels
+//	protection_hosts_test.go     reboots, outages, and pods that stop slowly
+//	protection_restore_test.go   a backup, and its restore in a new fleet
 func TestProtectionModel(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
-	seeds, _ := modelSeeds(t, pinnedProtections, func() (seeds []uint64) {
-		for seed := range uint64(20) {
-			seeds = append(seeds, seed+1, firstShapedSeed+seed)
-		}
-		seeds = slices.Concat(seeds, taintedSeeds(10), pinnedProtections)
-		slices.Sort(seeds)
-		return slices.Compact(seeds)
-	})
 	simtest.ParallelHosts(t)
-	for _, seed := range seeds {
+	for _, seed := range protectionSeeds(t) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			t.Logf("replay: PICKET_SEED=%d go test ./agent/internal/agenttest/models -run TestProtectionModel -v", seed)
-			agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) { runProtection(f, drawProtectionSequence(seed)) })
+
+			q := drawProtectionSequence(seed)
+			t.Log(q)
+			runProtection(t, q)
 		})
 	}
+}
+
+// soakEdgeSequences is the number of sequences with edge cases in `make soak`.
+const soakEdgeSequences = 2000
+
+func protectionSeeds(t *testing.T) []uint64 {
+	seeds, selected := modelSeeds(t, pinnedProtections, sampleProtections)
+	if longtest.Soak() && !selected {
+		seeds = append(seeds, edgeSeeds(soakEdgeSequences)...)
+	}
+	return seeds
+}
+
+func sampleProtections() (seeds []uint64) {
+	for seed := range uint64(20) {
+		seeds = append(seeds, seed+1, firstShapedSeed+seed)
+	}
+	seeds = slices.Concat(seeds, taintedSeeds(10), edgeSeeds(12), pinnedProtections)
+	slices.Sort(seeds)
+	return slices.Compact(seeds)
+}
+
+func edgeSeeds(n uint64) (seeds []uint64) {
+	for i := range n {
+		seeds = append(seeds, firstEdgeSeed+i)
+	}
+	return seeds
 }
 
 // pinnedProtections have rarer situations.
@@ -105,6 +136,11 @@ type protectedChange struct {
 	// nodeBefore precedes the write, and nodeAmid precedes the event. nodePick selects their host.
 	nodeBefore, nodeAmid axisValue
 	nodePick             int
+
+	recreation  recreation // for the edits that delete an object, and for thenRecreate
+	outage      axisValue
+	outageLead  time.Duration // from the outage, or from when the door has noticed it, to the write
+	stopsSlowly bool          // old pods use their whole grace period
 }
 
 type protectionSequence struct {
@@ -115,6 +151,10 @@ type protectionSequence struct {
 	writer     axisValue
 	first      protectedChange // the installation
 	changes    []protectedChange
+
+	secretKind  axisValue     // "" for a required Opaque Secret
+	gracePeriod time.Duration // 0 for the default
+	newFleet    *newFleet     // for a restore after the last change; nil if there is none
 }
 
 func drawProtectionSequence(seed uint64) protectionSequence {
@@ -142,6 +182,8 @@ func drawProtectionSequence(seed uint64) protectionSequence {
 		q.changes = append(q.changes, draw(drawFrom(r, editImage, editConfigMap, editSecret, editSecretName, editPlacement, editPlacement, editEarlier)))
 	}
 	switch {
+	case seed >= firstEdgeSeed:
+		q.addEdgeCases(r)
 	case seed >= firstShapedSeed:
 		q.takeShape(seed)
 	case seed >= firstTaintedSeed:

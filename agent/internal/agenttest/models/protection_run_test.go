@@ -2,21 +2,18 @@ package models
 
 import (
 	"fmt"
-	"maps"
-	"net/http"
-	"path"
 	"slices"
 	"strings"
 	"sync"
+	"testing"
 	"testing/synctest"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/pod"
-	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -33,6 +30,15 @@ type protectionRun struct {
 	serial   int
 	cutLink  *protectedHost
 	isolated []string
+
+	situation   situation
+	secretLabel int               // the value of the Secret's label; 0 if it has none
+	hostOff     *protectedHost    // the host that is off during this step
+	frozen      map[string]string // by host: the container that must stay although no update runs; nil while pods may change
+
+	expected   expectation
+	outcomes   map[changeID]history.Outcome // what the history has shown at rest; Complete is never overwritten
+	misreports misreports
 }
 
 type protectedHost struct {
@@ -58,21 +64,60 @@ type protectedAttempt struct {
 	ids      map[string]string // by host: the container that must stay; none for a host that has rebooted or joined
 }
 
-func runProtection(f *agenttest.Fleet, q protectionSequence) {
-	m := &protectionRun{ModelFleet: agenttest.NewModelFleet(f), protectionSequence: q, flaws: map[protectedPod]axisValue{}}
-	m.Logf("%+v", q)
+func newProtectedAttempt(v protectedVersion) *protectedAttempt {
+	return &protectedAttempt{version: v, began: time.Now(), canaries: map[string]bool{}, ids: map[string]string{}}
+}
+
+func runProtection(t *testing.T, q protectionSequence) {
+	found := misreports{}
+	defer found.fail(t)
+
+	var saved protectedBackup
+	agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) {
+		m := newProtectionRun(f, q, found)
+		m.runChanges()
+		if q.newFleet != nil {
+			saved = m.backUp()
+		}
+	})
+
+	if q.newFleet != nil {
+		agenttest.WithFleet(t, 0, func(_ *testing.T, f *agenttest.Fleet) {
+			newProtectionRun(f, q, found).restore(saved)
+		})
+	}
+}
+
+func newProtectionRun(f *agenttest.Fleet, q protectionSequence, found misreports) *protectionRun {
+	return &protectionRun{
+		ModelFleet:         agenttest.NewModelFleet(f),
+		protectionSequence: q,
+		flaws:              map[protectedPod]axisValue{},
+		situation:          situationOrdinary,
+		outcomes:           map[changeID]history.Outcome{},
+		misreports:         found,
+	}
+}
+
+// failf ends the sequence with a message that begins with the situation.
+func (m *protectionRun) failf(format string, args ...any) {
+	m.T.Helper()
+	failf(m.ModelFleet, "%s: %s", m.situation, fmt.Sprintf(format, args...))
+}
+
+func (m *protectionRun) runChanges() {
 	defer m.reconnect()
-	for _, group := range q.groups {
+	for _, group := range m.protectionSequence.groups {
 		m.addHost(group)
 	}
 	m.await(time.Minute, "the hosts are connected", m.AllReady)
 	m.Hosts[0].Apply(agenttest.DefaultsOf(fmt.Sprintf(`%s, wave-soak: %s, progress-deadline: "%.0f"`, agenttest.ProtectOn, protectedSoak, protectedDeadline.Seconds())))
-	if q.hasHostOff {
+	if m.hasHostOff {
 		m.addHostThatIsOff()
 	}
 	m.install()
-	for _, c := range q.changes {
-		m.change(c)
+	for _, c := range m.changes {
+		m.step(c)
 	}
 }
 
@@ -107,8 +152,8 @@ func (m *protectionRun) addHostThatIsOff() {
 
 // hasSucceeded reports whether apply --wait ends without an error, and status has no problem that the sequence has not caused.
 func (m *protectionRun) hasSucceeded() bool {
-	if m.hasHostOff {
-		return report.IsDoneWhereReachable(m.daemonSet(), false)
+	if m.hasHostOff || m.hostOff != nil {
+		return m.applyWait() == waitSucceeds
 	}
 	return m.Hosts[0].RolledOut() && m.Hosts[0].FleetStatus().OK
 }
@@ -132,6 +177,8 @@ func (m *protectionRun) tick() {
 		}
 	}
 	m.checkProtected()
+	m.checkFrozen()
+	m.checkAnnouncements()
 	if !slices.Equal(isolated, m.isolated) {
 		m.Logf("isolated: %v", isolated)
 		m.isolated = isolated
@@ -168,7 +215,7 @@ func (m *protectionRun) checkForward(h *protectedHost, uid string, sees protecte
 	hasCompleted := slices.ContainsFunc(m.good, func(v protectedVersion) bool { return v.protectedPod == sees })
 	isOutdated := hasCompleted && !slices.Contains(m.written, sees)
 	if uid != h.pod && isOutdated {
-		failf(m.ModelFleet, "Forward: %s has started %v, which is older than the last good version", h.name, sees)
+		m.failf("Forward: %s has started %v, which is older than the last good version", h.name, sees)
 	}
 	h.pod = uid
 }
@@ -179,13 +226,7 @@ func (m *protectionRun) checkProtected() {
 	if a == nil {
 		return
 	}
-	if m.Hosts[0].End != nil && len(a.canaries) == 0 {
-		for _, h := range m.Hosts[0].Why().Hosts {
-			if h.Wave == 1 && !m.isTainted(h.Host) {
-				a.canaries[h.Host] = true
-			}
-		}
-	}
+	m.noteCanaries()
 	passed := len(a.canaries) > 0 && time.Since(a.began) >= protectedSoak
 	for _, h := range m.machines {
 		passed = passed && (!a.canaries[h.name] || h.sees == a.version.protectedPod && time.Since(h.since) >= protectedSoak-2*time.Second)
@@ -196,16 +237,44 @@ func (m *protectionRun) checkProtected() {
 		return
 	}
 	if len(a.canaries) > 2 {
-		failf(m.ModelFleet, "Protected: the canaries are %v", a.canaries)
+		m.failf("Protected: the canaries are %v", a.canaries)
 	}
 	for _, h := range m.machines {
 		id, mustStay := a.ids[h.name]
 		isGood := len(m.good) > 0 && h.sees == m.lastGood().protectedPod && m.lastGood().places(h.group)
 		isAllowed := isGood || h.id == "" || h.pod == h.excused
 		if !a.canaries[h.name] && ((mustStay && id != h.id) || !isAllowed) {
-			failf(m.ModelFleet, "Protected: the pod of %s has changed before the canaries %v have passed", h.name, a.canaries)
+			m.failf("Protected: the pod of %s has changed before the canaries %v have passed", h.name, a.canaries)
 		}
 	}
+}
+
+// noteCanaries asks the door for the canaries. An update may begin some seconds after its write, and until then the door reports those
+// of the previous update.
+func (m *protectionRun) noteCanaries() {
+	a := m.attempt
+	hasBegun := slices.ContainsFunc(m.machines, func(h *protectedHost) bool { return a.canaries[h.name] && h.id != a.ids[h.name] })
+	mayBeOutdated := !hasBegun && time.Since(a.began) < settleTime
+	isKnown := len(a.canaries) > 0 && !mayBeOutdated
+	if isKnown || m.Hosts[0].End == nil {
+		return
+	}
+
+	clear(a.canaries)
+	for _, name := range m.firstWave() {
+		a.canaries[name] = true
+	}
+}
+
+// firstWave returns the hosts of the first wave that can run a new pod.
+func (m *protectionRun) firstWave() (names []string) {
+	for _, h := range m.Hosts[0].Why().Hosts {
+		isOff := m.hostOff != nil && m.hostOff.name == h.Host
+		if h.Wave == 1 && !m.isTainted(h.Host) && !isOff {
+			names = append(names, h.Host)
+		}
+	}
+	return names
 }
 
 func (m *protectionRun) lastGood() protectedVersion { return m.good[len(m.good)-1] }
@@ -234,227 +303,39 @@ func (m *protectionRun) await(limit time.Duration, what string, ok func() bool) 
 	m.T.Helper()
 	for end := time.Now().Add(limit); !ok(); m.tick() {
 		if time.Now().After(end) {
-			failf(m.ModelFleet, "%s: not within %s", what, limit)
+			m.failf("%s: not within %s", what, limit)
 		}
 	}
-}
-
-// apply writes a version in Helm's order, which deletes a renamed Secret last. It returns the error of the DaemonSet's write.
-func (m *protectionRun) apply(v protectedVersion) error {
-	m.Logf("apply %v", v)
-	m.written = append(m.written, v.protectedPod)
-	m.Must(applyObject(m.ModelFleet, m.writer, "Secret/"+v.secretName, agenttest.JSONMap{}, agenttest.JSONMap{"apiVersion": "v1", "stringData": agenttest.JSONMap{"value": v.secret}}))
-	m.Must(applyObject(m.ModelFleet, m.writer, "ConfigMap/conf", agenttest.JSONMap{}, agenttest.JSONMap{"apiVersion": "v1", "data": agenttest.JSONMap{"value": v.config}}))
-	labels, selector := agenttest.JSONMap{"app": "web"}, agenttest.JSONMap{"key": "group", "operator": "In", "values": strings.Split(v.groups, "")}
-	spec := agenttest.JSONMap{
-		"affinity": agenttest.JSONMap{"nodeAffinity": agenttest.JSONMap{"requiredDuringSchedulingIgnoredDuringExecution": agenttest.JSONMap{
-			"nodeSelectorTerms": []agenttest.JSONMap{{"matchExpressions": []agenttest.JSONMap{selector}}},
-		}}},
-		"containers": []agenttest.JSONMap{{
-			"name": "web", "image": v.image, "volumeMounts": []agenttest.JSONMap{{"name": "conf", "mountPath": "/conf"}, {"name": "secret", "mountPath": "/secret"}},
-		}},
-		"volumes": []agenttest.JSONMap{{"name": "conf", "configMap": agenttest.JSONMap{"name": "conf"}}, {"name": "secret", "secret": agenttest.JSONMap{"secretName": v.secretName}}},
-	}
-	err := applyObject(m.ModelFleet, m.writer, "DaemonSet/web", agenttest.JSONMap{}, agenttest.JSONMap{"apiVersion": "apps/v1", "spec": agenttest.JSONMap{
-		"selector": agenttest.JSONMap{"matchLabels": labels}, "template": agenttest.JSONMap{"metadata": agenttest.JSONMap{"labels": labels}, "spec": spec},
-	}})
-	for _, s := range m.Hosts[0].Loop.Cache.List(corev1.Resource("secrets"), "default", nil, nil) {
-		if err == nil && s.GetName() != v.secretName {
-			send(m.ModelFleet, m.writer, http.MethodDelete, path.Join("Secret", s.GetName()), "", nil)
-		}
-	}
-	return err
 }
 
 func (m *protectionRun) daemonSet() *appsv1.DaemonSet {
 	return m.Stored("DaemonSet/web").(*appsv1.DaemonSet)
 }
 
-// allRun reports whether exactly the selected hosts run a version. A tainted host may keep any pod, unless the version excludes its group.
+// allRun reports whether exactly the selected hosts that are up run a version. A tainted host may keep any pod, unless the version
+// excludes its group.
 func (m *protectionRun) allRun(v protectedVersion) bool {
 	return !slices.ContainsFunc(m.machines, func(h *protectedHost) bool {
 		if !v.places(h.group) {
 			return h.id != ""
 		}
-		return !h.tainted && h.sees != v.protectedPod
+		return !h.tainted && h != m.hostOff && h.sees != v.protectedPod
 	})
 }
 
+// isAtRest reports whether a version is complete, and all hosts know that.
+func (m *protectionRun) isAtRest(v protectedVersion) bool {
+	return m.allRun(v) && m.hasSucceeded() && m.AllReady() && m.StatusesArrived()
+}
+
 func (m *protectionRun) awaitCompletion(limit time.Duration, v protectedVersion) {
-	m.await(limit, fmt.Sprintf("Ends: %v completes", v), func() bool {
-		return m.allRun(v) && m.hasSucceeded() && m.AllReady() && m.StatusesArrived()
-	})
+	isUpdate := len(m.good) == 0 || v != m.lastGood()
+	m.await(limit, fmt.Sprintf("Ends: %v completes", v), func() bool { return m.isAtRest(v) })
 	m.attempt, m.good, m.goodName = nil, append(m.good, v), newestRevision(m.ModelFleet)
 	m.written = []protectedPod{v.protectedPod}
 	m.noteGroups()
 	m.pass(20 * time.Second)
-}
 
-// begin writes a version that must go through the canaries.
-func (m *protectionRun) begin(v protectedVersion, c protectedChange) {
-	m.attempt = &protectedAttempt{version: v, began: time.Now(), canaries: map[string]bool{}, ids: map[string]string{}}
-	for _, h := range m.machines {
-		m.attempt.ids[h.name] = h.id
-	}
-	m.Must(m.apply(v))
-	if c.event == "" && c.nodeAmid == "" {
-		return
-	}
-	m.pass(c.eventAt)
-	if c.nodeAmid != "" && v.groups == m.lastGood().groups {
-		m.editNode(c.nodeAmid, c)
-	}
-	if c.event != "" {
-		m.disturb(c)
-	}
-}
-
-func (m *protectionRun) disturb(c protectedChange) {
-	a := m.attempt
-	h, canaries := m.machines[c.pick%len(m.machines)], slices.Sorted(maps.Keys(a.canaries))
-	m.Logf("event: %s, %s", c.event, h.name)
-	switch c.event {
-	case amidAgentRestart, amidReboot:
-		h.Kill()
-		if c.event == amidReboot {
-			h.Fake.Reboot()
-			delete(a.ids, h.name)
-		}
-		m.pass(3 * time.Second)
-		m.startAgent(h)
-	case amidDeleted:
-		if len(m.isolated) == 0 && h.id != "" && !a.canaries[h.name] {
-			delete(a.ids, h.name)
-			m.deletePodOn(h)
-		}
-	case amidJoin:
-		if len(m.isolated) == 0 {
-			m.addHost(h.group)
-		}
-	case amidCutLink:
-		if i := slices.IndexFunc(m.machines, func(h *protectedHost) bool { return slices.Contains(canaries, h.name) }); i >= 0 {
-			m.cutLink = m.machines[i]
-			m.pass(protectedDeadline + 5*time.Minute)
-			m.cutLink = nil
-			m.pass(time.Second)
-		}
-	}
-}
-
-func (m *protectionRun) awaitFailure() {
-	m.await(10*time.Minute, "Ends: apply --wait fails", func() bool { return report.RolloutError(m.daemonSet()) != nil })
-}
-
-func (m *protectionRun) install() {
-	v := protectedVersion{protectedPod{"web:first", "0", "0"}, "secret", m.first.groups}
-	if m.first.flaw != "" {
-		m.flaws[v.protectedPod] = m.first.flaw
-		m.begin(v, m.first)
-		m.awaitFailure()
-		m.pass(2 * protectedSoak)
-		m.await(5*time.Minute, "the hosts are connected again", func() bool { return len(m.isolated) == 0 && m.AllReady() })
-		m.first.event = ""
-	}
-	v.image = "web:0"
-	m.begin(v, m.first)
-	m.awaitCompletion(10*time.Minute, v)
-}
-
-// next returns the version after a change.
-func (m *protectionRun) next(c protectedChange) protectedVersion {
-	m.serial++
-	v, name := m.lastGood(), fmt.Sprint(m.serial)
-	switch c.edit {
-	case editConfigMap:
-		v.config = name
-	case editSecret:
-		v.secret = name
-	case editSecretName:
-		v.secret, v.secretName = name, "secret-"+name
-	case editPlacement:
-		v.groups = c.groups
-	case editEarlier:
-		v = m.good[c.pick%len(m.good)]
-	}
-	if v == m.lastGood() || v.protectedPod == m.lastGood().protectedPod && c.flaw != "" {
-		v.image = "web:" + name
-	}
-	return v
-}
-
-func (m *protectionRun) change(c protectedChange) {
-	m.Logf("change %+v", c)
-	m.editNode(c.nodeBefore, c)
-	good, v := m.lastGood(), m.next(c)
-	if !slices.ContainsFunc(m.groups, v.places) {
-		m.editNode(nodeUntainted, c)
-	}
-	hasCanary := slices.ContainsFunc(m.groups, v.places)
-	isStillRunning := slices.ContainsFunc(m.machines, func(h *protectedHost) bool { return h.tainted && h.sees == v.protectedPod })
-	if !hasCanary || isStillRunning {
-		c.flaw = ""
-	}
-	if !hasCanary && !m.removesMost(v) { // no pod is left to protect
-		m.Must(m.apply(v))
-		m.awaitCompletion(time.Minute, v)
-		return
-	}
-	m.flaws[v.protectedPod] = c.flaw
-	m.begin(v, c)
-	switch {
-	case c.flaw != "":
-		m.awaitRollback(v, c)
-	case m.removesMost(v):
-		m.awaitFailure()
-		m.pass(3 * protectedSoak)
-		m.await(time.Minute, "Exact: all pods stay", func() bool {
-			return !slices.ContainsFunc(m.machines, func(h *protectedHost) bool { return good.places(h.group) && h.id == "" })
-		})
-	default:
-		m.awaitCompletion(10*time.Minute, v)
-		return
-	}
-	switch {
-	case c.flaw == "" && c.then == thenNothing:
-		m.attempt = nil
-		_, err := m.Hosts[0].Promote(false)
-		m.Must(err)
-		m.awaitCompletion(10*time.Minute, v)
-	case c.flaw == "" && c.then == thenUndo && v.protectedPod == good.protectedPod && v.secretName == good.secretName:
-		m.Undo(m.goodName)
-		m.awaitCompletion(protectedSoak, good)
-	default:
-		m.Must(m.apply(good))
-		m.awaitCompletion(protectedSoak, good)
-	}
-	delete(m.flaws, v.protectedPod)
-}
-
-// awaitRollback follows a flawed version until the canaries have their previous pods, and checks that it cannot be repeated by accident.
-func (m *protectionRun) awaitRollback(v protectedVersion, c protectedChange) {
-	restored := func() bool {
-		return report.ConditionOf(m.daemonSet(), "Progressing").Reason == "RolledBack" && m.allRun(m.lastGood()) && m.AllReady() && m.StatusesArrived()
-	}
-	m.await(10*time.Minute, "Exact: the update is rolled back", restored)
-	want := map[axisValue]string{flawCrash: "Exited", flawBlackHole: "CutOff"}[c.flaw]
-	m.await(time.Minute, "Explained: the cause is "+want, func() bool {
-		f := m.Hosts[0].Why().Failure
-		return f != nil && f.Reason == want
-	})
-	if c.then != thenRetry {
-		return
-	}
-	m.pass(protectedSoak)
-	for _, h := range m.machines {
-		m.attempt.ids[h.name] = h.id
-	}
-	m.attempt.canaries = map[string]bool{"none": true}
-	if err := m.apply(v); err == nil || !strings.Contains(err.Error(), "picket rollout accept") {
-		failf(m.ModelFleet, "Protected: the failed change is not refused with the way to retry it: %v", err)
-	}
-	m.pass(protectedSoak)
-	patchMetadata(m.ModelFleet, "DaemonSet/web", agenttest.JSONMap{"annotations": agenttest.JSONMap{"picket.io/update-failed": nil}})
-	m.begin(v, protectedChange{})
-	m.pass(settleTime)
-	m.await(10*time.Minute, "Exact: the retry is rolled back", restored)
+	m.checkAgreement(restingState{outcome: history.Complete, isUpdate: isUpdate})
+	m.expected = expectation{}
 }
