@@ -79,6 +79,20 @@ var pinnedProtections = []uint64{
 	200009, // a pod is deleted beside a tainted host, which later loses its taint
 
 	firstShapedSeed, firstShapedSeed + 1, firstShapedSeed + 2, firstShapedSeed + 3, firstShapedSeed + 4,
+
+	400149, // a backup is restored in a new fleet, whose door is not the backup's canary
+	400123, // a wrong password comes by delete and create, and a host reboots during its trial
+	400120, // the same data comes by delete and create, through another door and with another label
+	400005, // an optional Secret is missing for some seconds
+	400117, // a TLS Secret is bad
+	400028, // a TLS Secret gets a label
+	400035, // the next canary has just lost power
+	400037, // an old pod needs longer to stop than the progress deadline
+	400070, // the only other host has just shut down
+	400053, // a refused template is deleted and applied again
+	400008, // all clients count the same pods after a rollback
+	400022, // an update is complete while a selected host is off
+	400004, // a complete revision stays complete in the history
 }
 
 // firstShapedSeed is the first seed whose fleet has one of the protectionShapes.
