@@ -58,6 +58,11 @@ linters:
           files: ["**/internal/manifest/**.go", "!$test"]
           deny: *picket
           allow: [*text, *spec, *protocol, *plan, &manifest github.com/picketd/picket/internal/manifest]
+        revision:
+          list-mode: lax
+          files: ["**/internal/revision/*.go", "!$test"]
+          deny: *picket
+          allow: [*text, *spec, *protocol, *plan, *manifest]
         internal: # it knows no program
           list-mode: lax
           files: ["**/internal/{advice,dashboard,join,testkit}/**.go", "!$test"]
@@ -108,47 +113,47 @@ linters:
           deny: *picket
           allow: [*internal, *cluster, *runtime, github.com/picketd/picket/agent/]
         below-the-api:
-          files: ["**/agent/internal/{model,configs,core}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,core}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/api, desc: use package cache}]
         # A folder of agent/internal imports only the folders before it (agent/doc.go).
         before-configs:
           files: ["**/agent/internal/model/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/configs, desc: &order it comes later in the order of agent/doc.go}]
         before-metrics:
-          files: ["**/agent/internal/{model,configs}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/metrics, desc: *order }]
         before-podapi:
-          files: ["**/agent/internal/{model,configs,metrics}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/podapi, desc: *order }]
         before-fleet:
-          files: ["**/agent/internal/{model,configs,metrics,podapi}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/fleet, desc: *order }]
         before-core:
-          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi,fleet}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/core, desc: *order }]
         before-host:
-          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi,fleet,core}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/host, desc: *order }]
         before-progress:
-          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi,fleet,core,host}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/progress, desc: *order }]
         before-network:
-          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi,fleet,core,host,progress}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/network, desc: *order }]
         before-store:
-          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi,fleet,core,host,progress,network}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/store, desc: *order }]
         before-images:
-          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network,store}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi,fleet,core,host,progress,network,store}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/images, desc: *order }]
         before-trust:
-          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network,store,images}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi,fleet,core,host,progress,network,store,images}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/trust, desc: *order }]
         before-workload:
-          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network,store,images,trust}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi,fleet,core,host,progress,network,store,images,trust}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/workload, desc: *order }]
         before-filesync:
-          files: ["**/agent/internal/{model,configs,metrics,podapi,fleet,core,host,progress,network,store,images,trust,workload}/**.go", "!$test"]
+          files: ["**/agent/internal/{model,level12,configs,metrics,podapi,fleet,core,host,progress,network,store,images,trust,workload}/**.go", "!$test"]
           deny: [{pkg: github.com/picketd/picket/agent/internal/filesync, desc: *order }]
         harness: # only tests run simulations
           files: ["!$test"]
@@ -209,7 +214,7 @@ linters:
           allow: [*text, *sys, *protocol, *manifest, github.com/picketd/picket/agent$]
         pure: # the planner reads no file, clock or random number; forbidigo refuses time.Now
           list-mode: lax
-          files: ["**/internal/plan/**.go", "**/internal/{spec/failureshare,spec/overrides,spec/podspec,spec/statusof,text/shortlist}/*.go", "!$test"]
+          files: ["**/internal/plan/**.go", "**/internal/{revision,spec/failureshare,spec/overrides,spec/podspec,spec/statusof,text/shortlist}/*.go", "!$test"]
           deny: [{pkg: os}, {pkg: net$}, {pkg: net/http}, {pkg: sync}, {pkg: context}, {pkg: math/rand}, {pkg: crypto/rand}, {pkg: k8s.io/client-go}]
         everywhere:
           list-mode: lax
@@ -247,7 +252,7 @@ linters:
   exclusions:
     generated: strict
     rules:
-      - {path-except: internal/plan/, linters: [forbidigo]}
+      - {path-except: internal/(plan|revision)/, linters: [forbidigo]}
       - {path: _test\.go, linters: [forbidigo, errcheck]}
       # Fields of the Kubernetes API that are deprecated are still sent and read.
       - {linters: [staticcheck], text: 'SA1019: (opts\.OrphanDependents|node\.Spec\.\w+) '}

@@ -238,13 +238,9 @@ func (b *Backend) Why(ctx context.Context, name types.NamespacedName) (*whyinfo.
 			hosts[s.Node] = nodes.ForPlacement(n)
 		}
 	}
-	// An accepted or corrected rollback is no news.
-	isRollbackOver := !revisionmeta.HasFailed(d.Object) && !statusof.IsHalted(d.Object.Status)
-	if isRollbackOver {
-		delete(d.Object.Annotations, daemonset.AnnotationRolledBack)
-	}
 	course.Failure = d.Failure()
-	why := daemonset.NewWhy(d.Object, d.Revisions, statuses, hosts, course)
+	d.Judgment.DaemonSet = d.Object
+	why := daemonset.NewWhy(d.Judgment, d.Revisions, statuses, hosts, course)
 	why.Generation = d.ShownGeneration
 	if hold != nil {
 		why.Rollout.State, why.Rollout.Message, why.Rollout.Command = reasons.Blocked, hold.String(), "picket status"
@@ -283,7 +279,7 @@ func (b *Backend) baseline(object, old cache.Object) cache.Object {
 }
 
 // changes implements api.Options.Changes.
-func (b *Backend) changes(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Change {
+func (b *Backend) changes(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Difference {
 	return configs.Compare(b.Loop.Store, ds, from, to)
 }
 

@@ -8,6 +8,7 @@
 //
 //	cache     the objects that the API serves, and the writes that change them
 //	model     what an agent knows: objects, Nodes, pods, events and the state file
+//	level12   what keeps this release in agreement with 1.4.0
 //	configs   the contents of ConfigMaps and Secrets as a part of revisions
 //	metrics   what Prometheus scrapes
 //	podapi    tokens of pods, and their way to the API

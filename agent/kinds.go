@@ -57,10 +57,10 @@ func (l *Loop) applyDaemonSet(o userObject) error {
 	}
 	hadSnapshots := len(configs.Current(d.Revisions)) > 0
 	d.AwaitRest(b, l.Now())
-	d.SetObject(object, b.Revisions, int64(b.Since), l.Now())
+	d.SetObject(object, b, l.Now())
 	l.Secrets.InvalidateNeeds()
 	name := types.NamespacedName{Namespace: object.Namespace, Name: object.Name}
-	if err := errors.Join(l.Specs.LoadFailures(name, d), l.Tags.ApplyImages(name)); err != nil {
+	if err := errors.Join(l.Specs.LoadFailures(name, d), l.Specs.ApplyCompletion(name), l.Tags.ApplyImages(name)); err != nil {
 		l.Warn(reasons.UnreadableObject, err)
 	}
 	l.Specs.PublishRevisions(d)

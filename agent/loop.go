@@ -153,7 +153,9 @@ func (l *Loop) createManagers(cfg Config) error {
 		return fmt.Errorf("node.pressureThresholds: %w", err)
 	}
 	env, set := l.Env, pods.New(cfg.podConfig(l.Env), l.Cache)
-	l.Specs = specs.New(env, func(ds *appsv1.DaemonSet, revision string) { l.Tags.AddCondition(ds, revision) })
+	l.Specs = specs.New(env, func(ds *appsv1.DaemonSet, revision string) appsv1.DaemonSetCondition {
+		return l.Tags.ConditionOf(ds, revision)
+	})
 	l.Hosts = hosts.New(env, l.Specs, l, set.ExtraPods, thresholds)
 	l.OwnNode = ownnode.New(env, l.Hosts)
 	l.Reboot = reboot.New(env, l.Hosts, cfg.machineToReboot())

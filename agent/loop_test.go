@@ -383,6 +383,8 @@ func TestAnAvailableDaemonSetIsNotPlannedAgain(t *testing.T) {
 		if status := h.DaemonSet("web").Status; status.NumberAvailable != 1 {
 			t.Fatalf("the pod is not available: %+v", status)
 		}
+		h.After(15 * time.Second) // a door stores that the update is complete
+
 		plans := 0
 		if err := h.Do(func() error { h.Loop.Rollout.ObservePlan = func(time.Duration) { plans++ }; return nil }); err != nil {
 			t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // namespaceDeletionWindow is how much later than the deletion of a namespace the deletions of its objects may arrive.
@@ -89,6 +90,9 @@ func (l *Loop) Apply(o cluster.Object) error {
 	if name, ok := objects.ParseFailuresKey(o.Key); ok {
 		l.Changelog.NoteRecord(o)
 		return l.Specs.ApplyFailures(name)
+	}
+	if name, ok := objects.ParseCompletionKey(o.Key); ok {
+		return l.Specs.ApplyCompletion(name)
 	}
 	if serial, ok := objects.ParseChangeKey(o.Key); ok {
 		l.Changelog.NoteRecord(o)
@@ -163,7 +167,6 @@ func (l *Loop) applyConfigChange(namespace string) {
 		if name.Namespace == namespace {
 			d.InvalidateView()
 			l.Progress.ConfigChanged(name, d)
-			l.Specs.PublishCurrentRevision(d)
 		}
 	}
 }
@@ -260,6 +263,12 @@ func (l *Loop) tryWrite(w cache.Write) (cache.Object, error) {
 	current, exists := l.Cache.Get(w.Resource, w.Namespace, w.Name)
 	if !exists && w.Resource == nodes.Resource && w.Object == nil && l.Hosts.HasLeft(w.Name) {
 		current, exists = l.Hosts.FullNode(w.Name).Compose(), true
+	}
+	if !exists && w.Resource == objects.ResourceSecrets && w.Object == nil && revisionmeta.IsWithdrawal(w.GracePeriodSeconds) {
+		if err := l.Registry.WithdrawDeleted(w); err != nil {
+			return nil, core.AsStatus(err)
+		}
+		return &corev1.Secret{}, nil
 	}
 	if err := core.CheckPreconditions(w, current, exists); err != nil {
 		return nil, err

@@ -15,7 +15,6 @@ import (
 	"github.com/picketd/picket/agent/internal/progress"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/plan/daemonset"
-	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -49,8 +48,7 @@ func TestKeptWordsAreCurrent(t *testing.T) {
 			t.Helper()
 			s.inLoop(func() {
 				for _, statuses := range [][]daemonset.Status{l.Progress.StatusesOf(d), l.Progress.DecisiveStatuses(d)} {
-					current := daemonset.Judge(d.Revisions, d.Object, statuses, daemonset.Stage{})[len(d.Revisions)-1]
-					if got := current.Annotations[revisionmeta.AnnotationOutcome]; got != want {
+					if got := daemonset.OutcomeOf(d.Object, d.History.Current().Hash(), "", statuses, daemonset.Stage{}); got != want {
 						t.Errorf("from the statuses of %d hosts the outcome is %q, not %q", len(statuses), got, want)
 					}
 				}

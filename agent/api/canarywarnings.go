@@ -23,7 +23,7 @@ func canaryWarnings(cache *cache.Cache, before cache.Object, change objectChange
 	}
 	config := manifest.RefOf(change.object.(manifest.Object))
 	for _, ds := range cache.List(appsv1.Resource("daemonsets"), config.Namespace, nil, nil) {
-		if warning := nocanary.OfConfig(ds.(*appsv1.DaemonSet), config, nocanary.HasType(change.object)); warning != "" {
+		if warning := nocanary.OfConfig(ds.(*appsv1.DaemonSet), config); warning != "" {
 			warnings = append(warnings, "daemonset/"+ds.GetName()+": "+warning)
 		}
 	}

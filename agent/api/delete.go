@@ -31,6 +31,7 @@ func (o *objectWriter) delete(w http.ResponseWriter, c *call) error {
 		return err
 	}
 	response.Warn(w, manifestFileWarnings(last))
+	response.Warn(w, o.keptCopyWarnings(c, opts))
 	if left {
 		response.Warn(w, []string{fmt.Sprintf("%s had already left the fleet, and its certificate is now rejected. To let it join again, run: picket "+
 			"admit %[1]s", c.name)})
@@ -68,7 +69,7 @@ func manifestFileWarnings(obj cache.Object) (warnings []string) {
 // deleteObject deletes the object of the request. terminating reports that the object remains until it has stopped.
 func (o *objectWriter) deleteObject(c *call, opts metav1.DeleteOptions) (last cache.Object, terminating bool, err error) {
 	before, err := c.cachedObject(o.cache)
-	if err != nil && !o.isUncachedNode(c) {
+	if err != nil && !o.isUncachedNode(c) && !c.withdrawsSecret(opts) {
 		return nil, false, err
 	}
 	if node := o.remoteHost(before); node != "" {

@@ -40,7 +40,7 @@ func enableOwnRoutes(o *api.Options) {
 	o.History = func(context.Context) (history.List, error) { return history.List{}, nil }
 	o.Comparison = func(types.NamespacedName) anomaly.Result { return anomaly.Result{} }
 	o.RunQuery = func(context.Context, string, []wavecheck.Target) ([]wavecheck.Result, error) { return nil, nil }
-	o.Changes = func(*appsv1.DaemonSet, *appsv1.ControllerRevision, *appsv1.ControllerRevision) []revisionmeta.Change {
+	o.Changes = func(*appsv1.DaemonSet, *appsv1.ControllerRevision, *appsv1.ControllerRevision) []revisionmeta.Difference {
 		return nil
 	}
 	o.Promoter = apitest.Promoter(func(types.NamespacedName, api.Promotion) (string, error) { return "promoted", nil })

@@ -95,7 +95,7 @@ type Options struct {
 	// Baseline returns the object that a write is validated against, if old is the stored object; nil means old.
 	Baseline func(object, old cache.Object) cache.Object
 	// Changes compares the contents of the ConfigMaps in two revisions; nil disables its path.
-	Changes func(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Change
+	Changes func(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Difference
 	// Backups exports and restores the stored objects; nil disables its path.
 	Backups Backups
 	// Images gives access to the images of the fleet; nil disables its paths.
@@ -157,7 +157,7 @@ type Server struct {
 	promoter  Promoter
 	jobReport func(context.Context, types.NamespacedName) (*job.Report, error)
 	runQuery  func(context.Context, string, []wavecheck.Target) ([]wavecheck.Result, error)
-	changes   func(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Change
+	changes   func(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Difference
 	joiner    Joiner
 	recovery  losses.Service
 	reset     func() error

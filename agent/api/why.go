@@ -6,7 +6,6 @@ import (
 	"net/http"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -15,6 +14,8 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/verdict"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // workloadName returns the DaemonSet or Job in the path of one of ownRoutes.
@@ -89,15 +90,17 @@ func (o *objectReader) rolloutWarnings(sel cache.Selection) []string {
 	if !ok {
 		return nil
 	}
-	for _, c := range obj.(*appsv1.DaemonSet).Status.Conditions {
-		switch {
-		case c.Type == daemonset.ConditionProgressing && c.Reason == reasons.RolloutPaused:
-			return []string{fmt.Sprintf("the rollout of daemon set %q is paused, %s. To continue, run: picket rollout resume ds/%s", sel.Name, c.Message, sel.Name)}
-		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue && (c.Reason == reasons.WaveHeld || c.Reason == reasons.WindowClosed):
-			return []string{fmt.Sprintf("the rollout of daemon set %q is held: %s", sel.Name, c.Message)}
-		case c.Type == daemonset.ConditionBlocked && c.Status == corev1.ConditionTrue:
-			return []string{fmt.Sprintf("the rollout of daemon set %q is blocked: %s", sel.Name, c.Message)}
-		}
+
+	ds := obj.(*appsv1.DaemonSet)
+	blocked := statusof.DaemonSet(ds.Status, daemonset.ConditionBlocked).Message
+	switch verdict.Of(ds).State {
+	case verdict.Paused:
+		progress := statusof.DaemonSet(ds.Status, daemonset.ConditionProgressing).Message
+		return []string{fmt.Sprintf("the rollout of daemon set %q is paused, %s. To continue, run: picket rollout resume ds/%s", ds.Name, progress, ds.Name)}
+	case verdict.Held, verdict.WaitingForWindow:
+		return []string{fmt.Sprintf("the rollout of daemon set %q is held: %s", ds.Name, blocked)}
+	case verdict.Blocked, verdict.Halted, verdict.RolledBack:
+		return []string{fmt.Sprintf("the rollout of daemon set %q is blocked: %s", ds.Name, blocked)}
 	}
 	return nil
 }

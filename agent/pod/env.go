@@ -13,6 +13,7 @@ import (
 	"k8s.io/kubectl/pkg/util/resource"
 
 	"github.com/picketd/picket/internal/spec/podspec"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -30,8 +31,8 @@ type resolver struct {
 	hasFiles bool
 }
 
-// errKeepFiles means that a volume keeps its files, because the Secret that they are from was withdrawn.
-var errKeepFiles = errors.New("the Secret was created again")
+// errKeepFiles means that a volume keeps its files, because the contents that they are from are erased.
+var errKeepFiles = errors.New("the contents of the Secret are erased")
 
 // configError returns an error that is reported as CreateContainerConfigError. The action is retried when an object changes.
 func configError(format string, args ...any) error {
@@ -194,9 +195,12 @@ func (r resolver) configMap(name string, optional *bool) (*corev1.ConfigMap, err
 // secret returns a Secret of the pod's namespace. If it does not exist and is optional, the result is empty.
 func (r resolver) secret(name string, optional *bool) (*corev1.Secret, error) {
 	if revisions, ok := r.objects.(revisionObjects); ok {
-		if o, err := revisions.SecretFor(r.pod, name); err != nil {
+		switch o, state, err := revisions.SecretFor(r.pod, name); {
+		case err != nil:
 			return nil, configError("%w", err)
-		} else if o != nil {
+		case state == revisionmeta.Erased && r.hasFiles:
+			return nil, errKeepFiles
+		case o != nil:
 			return o, nil
 		}
 	} else if o, ok := r.objects.Secret(r.pod.Namespace, name); ok {
@@ -205,20 +209,7 @@ func (r resolver) secret(name string, optional *bool) (*corev1.Secret, error) {
 	if isTrue(optional) {
 		return &corev1.Secret{}, nil
 	}
-	return r.successorOf(name)
-}
-
-// successorOf returns the present Secret for a pod whose revision lacks it, because it was deleted and created again. The new contents are
-// on trial, so they replace no files. But without them, a pod that restarts before its wave would stay down.
-func (r resolver) successorOf(name string) (*corev1.Secret, error) {
-	present, exists := r.objects.Secret(r.pod.Namespace, name)
-	switch {
-	case !exists:
-		return nil, configError("secret %q not found", name)
-	case r.hasFiles:
-		return nil, errKeepFiles
-	}
-	return present, nil
+	return nil, configError("secret %q not found", name)
 }
 
 // fieldRef resolves a fieldRef.

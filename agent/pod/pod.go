@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -47,7 +48,7 @@ type Objects interface {
 // error if its content is unknown, so that an optional object is not taken as empty.
 type revisionObjects interface {
 	ConfigMapFor(pod *corev1.Pod, name string) (*corev1.ConfigMap, error)
-	SecretFor(pod *corev1.Pod, name string) (*corev1.Secret, error)
+	SecretFor(pod *corev1.Pod, name string) (*corev1.Secret, revisionmeta.State, error)
 }
 
 // Tags resolves the image tags in a pod's template to digests. It is safe for concurrent use.

@@ -15,9 +15,9 @@ import (
 
 func TestAChangeOfAConfigMapIsADiffOfItsContents(t *testing.T) {
 	s := simulate(t, 3, 1, []string{"web"}, func(o *api.Options) {
-		o.Changes = func(_ *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Change {
+		o.Changes = func(_ *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Difference {
 			lines := []string{"-port " + revisionmeta.ContentsOf(from)["ship"], "+port " + revisionmeta.ContentsOf(to)["ship"]}
-			return []revisionmeta.Change{{ConfigMap: "ship", Key: "conf", Lines: lines}}
+			return []revisionmeta.Difference{{ConfigMap: "ship", Key: "conf", Lines: lines}}
 		}
 	})
 	set := s.sets["web"]

@@ -39,9 +39,9 @@ type diff struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
 	// Lines are lines of YAML, see linediff.Compare.
-	Lines    []string              `json:"lines"`
-	Error    string                `json:"error,omitempty"`
-	Contents []revisionmeta.Change `json:"contents,omitempty"`
+	Lines    []string                  `json:"lines"`
+	Error    string                    `json:"error,omitempty"`
+	Contents []revisionmeta.Difference `json:"contents,omitempty"`
 }
 
 // describeRevisions converts a history, and returns the newest revision first.
@@ -81,7 +81,7 @@ func (u user) diffRevisions(ctx context.Context, ds *appsv1.DaemonSet, from, to 
 
 // diffContents asks the API how the ConfigMaps of two revisions differ, so the user's permissions apply. The page is useful without the
 // answer, so an error becomes a note.
-func (u user) diffContents(ctx context.Context, ds *appsv1.DaemonSet, from, to appsv1.ControllerRevision) []revisionmeta.Change {
+func (u user) diffContents(ctx context.Context, ds *appsv1.DaemonSet, from, to appsv1.ControllerRevision) []revisionmeta.Difference {
 	names := revisionmeta.ContentsOf(&from).Differing(revisionmeta.ContentsOf(&to))
 	if len(names) == 0 {
 		return nil
@@ -89,7 +89,7 @@ func (u user) diffContents(ctx context.Context, ds *appsv1.DaemonSet, from, to a
 	var list revisionmeta.ChangeList
 	query := url.Values{"from": {strconv.FormatInt(from.Revision, 10)}, "to": {strconv.FormatInt(to.Revision, 10)}}
 	if err := u.api.get(ctx, route.DaemonSetChanges.Path(ds.Namespace, ds.Name), query, &list); err != nil {
-		return []revisionmeta.Change{{ConfigMap: strings.Join(names, ", "), Note: "Cannot compare the contents: " + err.Error()}}
+		return []revisionmeta.Difference{{ConfigMap: strings.Join(names, ", "), Note: "Cannot compare the contents: " + err.Error()}}
 	}
 	return list.Changes
 }

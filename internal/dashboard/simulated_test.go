@@ -25,7 +25,6 @@ import (
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
-	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // simulated is a fleet without hosts behind a real API. What hosts would tell of their pods is kept here; sums and reasons come from the
@@ -39,11 +38,12 @@ type simulated struct {
 }
 
 type simulatedSet struct {
-	object  *appsv1.DaemonSet
-	history []*appsv1.ControllerRevision
-	course  daemonset.WaveProgress
-	told    []daemonset.Status // in the order of simulated.names
-	failure *failure.Failure   // of an update that was rolled back
+	judgment daemonset.Judgment
+	object   *appsv1.DaemonSet
+	history  []*appsv1.ControllerRevision
+	course   daemonset.WaveProgress
+	told     []daemonset.Status // in the order of simulated.names
+	failure  *failure.Failure   // of an update that was rolled back
 }
 
 // simulate serves a fleet whose hosts are in zones of equal size and all run the daemon sets.
@@ -87,18 +87,17 @@ func simulate(t testing.TB, hosts, zones int, sets []string, configure ...func(*
 func (s *simulated) tell(name string) {
 	set := s.sets[name]
 	ds := set.object.DeepCopy()
-	ds.Status, _ = daemonset.Sum(ds, set.told, daemonset.Rest{Course: set.course})
+	var tally daemonset.Tally
+	ds.Status, tally = daemonset.Sum(ds, set.told, daemonset.Rest{Course: set.course})
 	set.object = ds
+	set.judgment = daemonset.Judge(daemonset.Case{DaemonSet: ds, Tally: tally, Generation: ds.Generation})
+
 	shown := ds.DeepCopy()
+	shown.Status = set.judgment.Status(daemonset.Display{History: set.history, Failure: set.failure})
 	if set.failure != nil { // as an agent publishes it
-		shown.Status.UpdatedNumberScheduled = 0
-		message := fmt.Sprintf("revision %d failed and was rolled back", set.failure.Revision)
-		shown.Status.Conditions = []appsv1.DaemonSetCondition{
-			statusof.DaemonSet(ds.Status, daemonset.ConditionAvailable),
-			{Type: daemonset.ConditionProgressing, Status: corev1.ConditionFalse, Reason: reasons.RolledBack, Message: message},
-			{Type: daemonset.ConditionBlocked, Status: corev1.ConditionTrue, Reason: reasons.RolledBack, Message: message},
-			{Type: failure.ConditionFailed, Status: corev1.ConditionTrue, Reason: reasons.RolledBack, Message: set.failure.String()},
-		}
+		shown.Status.Conditions = append(shown.Status.Conditions, appsv1.DaemonSetCondition{
+			Type: failure.ConditionFailed, Status: corev1.ConditionTrue, Reason: reasons.RolledBack, Message: set.failure.String(),
+		})
 	}
 	s.Cache.Set(apitest.DaemonSets, shown)
 }
@@ -120,9 +119,9 @@ func (s *simulated) why(name types.NamespacedName) (*whyinfo.Why, error) {
 		s.mu.Unlock()
 		return nil, apierrors.NewNotFound(apitest.DaemonSets, name.Name)
 	}
-	ds, told := set.object, append([]daemonset.Status(nil), set.told...)
+	judgment, told := set.judgment, append([]daemonset.Status(nil), set.told...)
 	s.mu.Unlock()
-	why := daemonset.NewWhy(ds, set.history, told, s.nodes, set.course)
+	why := daemonset.NewWhy(judgment, set.history, told, s.nodes, set.course)
 	why.Failure = set.failure
 	return why, nil
 }

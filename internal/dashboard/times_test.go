@@ -49,8 +49,9 @@ func TestDeadlinesOfAnUpdateAreRelative(t *testing.T) {
 		told.Silent = "unreachable since " + stamp(told.SilentSince)
 	}, 3)
 	set := s.sets["web"]
-	outlook, _ := daemonset.OutlookOf(set.object, set.history, set.told, set.course.Stage, now)
+	outlook, _ := daemonset.OutlookOf(set.object, set.history, set.told, set.course, now)
 	shown := set.object.DeepCopy()
+	shown.Status = set.judgment.Status(daemonset.Display{})
 	shown.Status.Conditions = append(shown.Status.Conditions, appsv1.DaemonSetCondition{Type: failure.ConditionAtRisk, Status: corev1.ConditionTrue, Message: outlook.Message})
 	s.Cache.Set(apitest.DaemonSets, shown)
 

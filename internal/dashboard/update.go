@@ -92,7 +92,7 @@ func (f *watchedSet) leadWithCause(p *problem) {
 // describeRollback returns how far a rollback has come, what stops it, and the advice that replaces a command.
 func describeRollback(ds *appsv1.DaemonSet, why *whyinfo.Why) []string {
 	r := why.Rollout
-	lines := []string{fmt.Sprintf("%d of %d pods run the restored revision", r.Updated, r.Desired)}
+	lines := []string{fmt.Sprintf("%d of %d pods run the restored revision", r.RestoredPods(), r.Desired)}
 	if daemonset.Paused(ds) {
 		lines[0] += "; the rollout is paused"
 	}

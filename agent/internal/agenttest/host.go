@@ -256,6 +256,13 @@ func (h *Host) Delete(resource schema.GroupResource, namespace, name string) err
 	return err
 }
 
+// WithdrawSecret does what picket delete secret --now does.
+func (h *Host) WithdrawSecret(name string) error {
+	var now int64
+	_, err := h.Write(cache.Write{Resource: objects.ResourceSecrets, Namespace: "default", Name: name, GracePeriodSeconds: &now})
+	return err
+}
+
 func (h *Host) Pods() []*corev1.Pod {
 	return core.ListCached[*corev1.Pod](h.Loop.Env, pods.Resource)
 }

@@ -22,7 +22,7 @@ type Write struct {
 	// ResourceVersion and UID are preconditions: unless empty, they must match the cached object, or the write fails with Conflict.
 	ResourceVersion string
 	UID             types.UID
-	// GracePeriodSeconds of a pod's deletion; nil uses the pod's own.
+	// GracePeriodSeconds of a deletion. For a pod, nil uses the pod's own. For a Secret, see revisionmeta.IsWithdrawal.
 	GracePeriodSeconds *int64
 	// Foreground keeps a deleted DaemonSet or Job in the cache, as terminating, until its pods are gone.
 	Foreground bool

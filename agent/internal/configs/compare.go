@@ -24,8 +24,8 @@ const (
 
 // Compare returns how the contents of two revisions of a DaemonSet differ. A ConfigMap that only one of them uses is a change of the
 // template. It is safe for concurrent use.
-func Compare(store objects.Getter, ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Change {
-	c := comparison{changes: []revisionmeta.Change{}, room: maxDiffBytes}
+func Compare(store objects.Getter, ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Difference {
+	c := comparison{changes: []revisionmeta.Difference{}, room: maxDiffBytes}
 	read := func(r *appsv1.ControllerRevision, name string) (*corev1.ConfigMap, error) {
 		id := revisionmeta.ContentsOf(r)[name]
 		if id == revisionmeta.Absent {
@@ -50,12 +50,12 @@ func Compare(store objects.Getter, ds *appsv1.DaemonSet, from, to *appsv1.Contro
 }
 
 type comparison struct {
-	changes []revisionmeta.Change
+	changes []revisionmeta.Difference
 	room    int // the bytes that further lines may have
 }
 
 func (c *comparison) addNote(name, key, note string) {
-	c.changes = append(c.changes, revisionmeta.Change{ConfigMap: name, Key: key, Note: note})
+	c.changes = append(c.changes, revisionmeta.Difference{ConfigMap: name, Key: key, Note: note})
 }
 
 func (c *comparison) addConfigMap(name string, before, after *corev1.ConfigMap) {
@@ -77,7 +77,7 @@ func (c *comparison) addKey(name, key string, before, after *corev1.ConfigMap) {
 		return
 	}
 	lines, err := linediff.Compare(before.Data[key], after.Data[key])
-	change := revisionmeta.Change{ConfigMap: name, Key: key}
+	change := revisionmeta.Difference{ConfigMap: name, Key: key}
 	switch {
 	case err != nil:
 		change.Note = "Cannot compare the values: " + err.Error() + "."

@@ -1,5 +1,4 @@
-// Package configs makes the contents of ConfigMaps a part of the revisions of a DaemonSet with picket.io/restart-on-config, and with
-// protection those of Secrets too. It decides which contents a write gets, and changes no state. docs/design/rollouts.md has the rule.
+// Package configs reads the ConfigMaps and Secrets that belong to revisions, and their snapshots, for package revision. It changes no state.
 package configs
 
 import (
@@ -8,6 +7,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/internal/model/objects"
@@ -31,12 +31,9 @@ type Transaction struct {
 	Now     time.Time // by the clock of the store
 	Digests Digests
 	Written objects.Written
-
-	SecretTypes SecretTypes
-	Withdrawals Withdrawals
 }
 
-// Get implements objects.Getter. An object of the writes has only its key, version and content.
+// Get implements objects.Getter. An object of the writes has only its key, version, content and time.
 func (t Transaction) Get(key string) (cluster.Object, bool) {
 	stored, exists := t.Store.Get(key)
 	for _, w := range slices.Backward(t.Writes) {
@@ -47,7 +44,7 @@ func (t Transaction) Get(key string) (cluster.Object, bool) {
 		if w.Version != nil {
 			version = *w.Version
 		}
-		return cluster.Object{Key: key, Version: version, Body: w.Body, Deleted: w.Deleted}, true
+		return cluster.Object{Key: key, Version: version, Body: w.Body, Deleted: w.Deleted, Time: t.Now}, true
 	}
 	return stored, exists
 }
@@ -138,7 +135,7 @@ func listedSnapshots(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision)
 		}
 	}
 	for _, r := range slices.Backward(history) {
-		add(revisionmeta.ContentsOf(r))
+		add(revisionmeta.PinnedOf(r))
 	}
 	add(skippedContents(ds))
 	return list
@@ -161,7 +158,8 @@ func Current(history []*appsv1.ControllerRevision) revisionmeta.Contents {
 }
 
 // SnapshotKeys returns the store's keys of the snapshots that a pod of a DaemonSet may read.
-func SnapshotKeys(daemonSet types.NamespacedName, spec *corev1.PodSpec, contents revisionmeta.Contents) (keys []string) {
+func SnapshotKeys(daemonSet types.NamespacedName, spec *corev1.PodSpec, revision metav1.Object) (keys []string) {
+	contents := revisionmeta.PinnedOf(revision)
 	for _, ref := range manifest.PodConfigRefs(daemonSet.Namespace, spec) {
 		entry := revisionmeta.EntryOf(ref.Kind, ref.Name)
 		if contents[entry] != revisionmeta.Absent {

@@ -3,15 +3,15 @@ package configs
 import (
 	"maps"
 	"slices"
-	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/revision"
 	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/text/shortlist"
@@ -20,45 +20,12 @@ import (
 // maxNamedKeys limits the keys that the history names for one ConfigMap.
 const maxNamedKeys = 20
 
-// Record stores the contents on the current revision of the new history and, if that revision has just become current, how they differ from
-// those of the revision before it.
-func (b Binding) Record(history []*appsv1.ControllerRevision) {
-	last := len(history) - 1
-	current := &history[last].ObjectMeta
-	delete(current.Annotations, revisionmeta.AnnotationContents) // a new revision has the annotations of its DaemonSet
-	for i, r := range history {
-		isNew := !slices.ContainsFunc(b.History, func(stored *appsv1.ControllerRevision) bool { return stored.Name == r.Name })
-		if isNew {
-			delete(r.Annotations, revisionmeta.AnnotationUnknown)
-		} else if r.Name == b.proven && i < last { // a later undo restores what its pods have run with until now
-			withdrawn := revisionmeta.WithdrawnSecrets(r)
-			delete(r.Annotations, revisionmeta.AnnotationUnknown)
-			markUnknown(r, withdrawn)
-		}
-	}
-	if b.Contents == nil {
-		return
-	}
-	metav1.SetMetaDataAnnotation(current, revisionmeta.AnnotationContents, b.Contents.String())
-	if last == 0 || (len(b.History) > 0 && b.History[len(b.History)-1].Name == current.Name) {
-		return
-	}
-	var changes []string
-	before := revisionmeta.ContentsOf(history[last-1])
-	for _, name := range before.Differing(b.Contents) {
-		from, to := snapshotOf(b.DaemonSet, name, before[name]), snapshotOf(b.DaemonSet, name, b.Contents[name])
-		changes = append(changes, strings.ToLower(to.Source().Kind)+"/"+to.Source().Name+": "+b.tx.describeChange(from, to))
-	}
-	delete(current.Annotations, revisionmeta.AnnotationChanges)
-	if len(changes) > 0 {
-		current.Annotations[revisionmeta.AnnotationChanges] = strings.Join(changes, "; ")
-	}
-}
-
-// describeChange names the keys that differ. It has no values and no keys of Secrets, because all hosts and all viewers can read revisions.
-func (t Transaction) describeChange(from, to objects.Snapshot) string {
-	before, okBefore := t.digestOf(from)
-	after, okAfter := t.digestOf(to)
+// DescribeChange implements revision.Objects. It names the keys that differ. It has no values and no keys of Secrets, because all hosts and
+// all viewers can read revisions.
+func (b Objects) DescribeChange(entry, fromID, toID string) string {
+	from, to := snapshotOf(b.ds, entry, fromID), snapshotOf(b.ds, entry, toID)
+	before, okBefore := b.tx.digestOf(from)
+	after, okAfter := b.tx.digestOf(to)
 	switch {
 	case from.ID == revisionmeta.Absent:
 		return "created"
@@ -84,25 +51,45 @@ func (t Transaction) describeChange(from, to objects.Snapshot) string {
 	return shortlist.Commas.Join(changes, maxNamedKeys)
 }
 
-// AddCondition adds the condition ConfigOutdated to the status of a DaemonSet that does not use the live contents, or that has returned
+// AddCondition adds the condition ConfigOutdated to the status of a DaemonSet that does not use the present contents, or that has returned
 // to a revision without its contents.
-func AddCondition(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, since metav1.Time) {
+func AddCondition(store Store, ds *appsv1.DaemonSet, h revision.History, since metav1.Time) {
 	c := appsv1.DaemonSetCondition{Type: reasons.ConfigOutdated, Status: corev1.ConditionTrue, LastTransitionTime: since}
-	if len(history) > 0 && restored.IsPending(ds) {
-		c.Reason, c.Message = reasons.ContentsNotRestored, revisionmeta.NotRestored(history[len(history)-1])
+	current := h.Current()
+	if current.Unknown.Len() > 0 && restored.IsPending(ds) {
+		c.Reason, c.Message = reasons.ContentsNotRestored, revisionmeta.NotRestored(current.Object)
 	}
 	if c.Message == "" {
-		c.Reason, c.Message = describeSkipped(ds, history)
+		c.Reason, c.Message = reasons.SecretDeleted, describeDeleted(Transaction{Store: store}.For(ds), h)
+	}
+	if c.Message == "" {
+		c.Reason, c.Message = describeSkipped(ds, current.Contents)
 	}
 	if c.Message != "" {
 		ds.Status.Conditions = append(ds.Status.Conditions, c)
 	}
 }
 
+// describeDeleted returns what follows from the deletion of a Secret without which no pod starts; "" if there is none.
+func describeDeleted(b Objects, h revision.History) string {
+	for _, entry := range h.DeletedSecrets(b) {
+		if !slices.Contains(manifest.NeededConfigs(b.ds), b.refOf(entry)) {
+			continue
+		}
+		effect := "running pods keep their files, but no container can start"
+		if !h.Current().Erased.Has(entry) {
+			until := b.Present(entry).Deleted.Add(revisionmeta.KeepDeleted)
+			effect = "after " + until.UTC().Format(time.RFC3339) + ", " + effect
+		}
+		return revisionmeta.Describe([]string{entry}) + " was deleted: " + effect + ". Create the Secret again, or remove it from the pod template"
+	}
+	return ""
+}
+
 // describeSkipped explains why a DaemonSet does not use the live contents. The message is empty if it does.
-func describeSkipped(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision) (reason, message string) {
+func describeSkipped(ds *appsv1.DaemonSet, inUse revisionmeta.Contents) (reason, message string) {
 	live := skippedContents(ds)
-	names := Current(history).Differing(live)
+	names := inUse.Differing(live)
 	if len(names) == 0 {
 		return "", ""
 	}

@@ -33,33 +33,34 @@ type PodConfigReader struct {
 
 // ConfigMapFor returns a ConfigMap as a pod sees it; nil if it does not exist for the pod.
 func (c PodConfigReader) ConfigMapFor(p *corev1.Pod, name string) (*corev1.ConfigMap, error) {
-	switch id, listed := objects.PodContents(c.Cache, p)[name]; {
-	case !listed:
-		live, _ := c.ConfigMap(p.Namespace, name)
-		return live, nil
-	case id == revisionmeta.Absent:
+	switch state, id := revisionmeta.StateOf(objects.PodRevision(c.Cache, p), name); state {
+	case revisionmeta.Pinned:
+		return objects.Snapshot{DaemonSet: pods.Owner(p), Entry: name, ID: id}.Read(c.Store)
+	case revisionmeta.Missing:
 		return nil, nil
 	default:
-		return objects.Snapshot{DaemonSet: pods.Owner(p), Entry: name, ID: id}.Read(c.Store)
+		live, _ := c.ConfigMap(p.Namespace, name)
+		return live, nil
 	}
 }
 
-// SecretFor returns a Secret as a pod sees it; nil if it does not exist for the pod.
-func (c PodConfigReader) SecretFor(p *corev1.Pod, name string) (*corev1.Secret, error) {
+// SecretFor returns a Secret as a pod sees it; nil if it does not exist for the pod. If the revision's content is erased, that is the
+// present Secret.
+func (c PodConfigReader) SecretFor(p *corev1.Pod, name string) (*corev1.Secret, revisionmeta.State, error) {
 	entry := revisionmeta.EntryOf(manifest.KindSecret, name)
-	id, listed := objects.PodContents(c.Cache, p)[entry]
-	switch {
-	case !listed:
+	switch state, id := revisionmeta.StateOf(objects.PodRevision(c.Cache, p), entry); state {
+	case revisionmeta.Pinned:
+		data, err := objects.Snapshot{DaemonSet: pods.Owner(p), Entry: entry, ID: id}.Read(c.Store)
+		if err != nil {
+			return nil, state, err
+		}
+		return &corev1.Secret{Data: data.BinaryData}, state, nil
+	case revisionmeta.Missing:
+		return nil, state, nil
+	default:
 		live, _ := c.Secret(p.Namespace, name)
-		return live, nil
-	case id == revisionmeta.Absent:
-		return nil, nil
+		return live, state, nil
 	}
-	data, err := objects.Snapshot{DaemonSet: pods.Owner(p), Entry: entry, ID: id}.Read(c.Store)
-	if err != nil {
-		return nil, err
-	}
-	return &corev1.Secret{Data: data.BinaryData}, nil
 }
 
 // AccountPullSecrets implements podspec.Accounts.

@@ -334,8 +334,8 @@ func (f *Connection) MetricsSnapshot() *metrics.Fleet {
 }
 
 // IsObsolete reports whether an object is an exclusion, a stage or an image record that no longer has an effect. An exclusion is obsolete
-// if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages, failures and image records are obsolete if their
-// DaemonSet was deleted, as are these and the finish of a deleted Job. The objects of forgotten hosts and unused snapshots are obsolete
+// if its DaemonSet has a later version, or its host has a higher entry or is not a member. Stages, failures, completions and image records are
+// obsolete if their DaemonSet was deleted, as are these and the finish of a deleted Job. The objects of forgotten hosts and unused snapshots are obsolete
 // too, and so are the changes beyond the limit of the history. These conditions are permanent. Safe for concurrent use.
 func (f *Connection) IsObsolete(o cluster.Object) bool {
 	if isOfForgottenHost(f, o) {
@@ -348,6 +348,9 @@ func (f *Connection) IsObsolete(o cluster.Object) bool {
 		return f.isOfDeletedWorkload(name, o)
 	}
 	if name, ok := objects.ParseFailuresKey(o.Key); ok {
+		return f.isOfDeletedWorkload(name, o)
+	}
+	if name, ok := objects.ParseCompletionKey(o.Key); ok {
 		return f.isOfDeletedWorkload(name, o)
 	}
 	if serial, ok := objects.ParseChangeKey(o.Key); ok {

@@ -18,10 +18,10 @@ import (
 
 // hostsAway describes the selected hosts that are unreachable, if the update has nothing left to do on the others. sum is the result of
 // daemonset.Sum for the notable statuses.
-func (m *Manager) hostsAway(d *specs.Entry, sum appsv1.DaemonSetStatus, notable []daemonset.Status) specs.HostsAway {
+func (m *Manager) hostsAway(d *specs.Entry, sum appsv1.DaemonSetStatus, notable []daemonset.Status) daemonset.HostsAway {
 	isBlocked := statusof.DaemonSet(sum, daemonset.ConditionBlocked).Status == corev1.ConditionTrue
 	if isBlocked || awaitsCheck(d) {
-		return specs.HostsAway{}
+		return daemonset.HostsAway{}
 	}
 
 	var away []string
@@ -32,7 +32,7 @@ func (m *Manager) hostsAway(d *specs.Entry, sum appsv1.DaemonSetStatus, notable 
 		case s.Silent == "" && isDone(s):
 			// The host needs nothing.
 		case s.Silent == "", s.Updating:
-			return specs.HostsAway{}
+			return daemonset.HostsAway{}
 		case m.isSelected(d, s):
 			away = append(away, s.Node)
 			anyLost = anyLost || hasNewPod(d, s)
@@ -43,15 +43,15 @@ func (m *Manager) hostsAway(d *specs.Entry, sum appsv1.DaemonSetStatus, notable 
 	done := int(sum.NumberAvailable)
 	switch {
 	case len(away) == 0:
-		return specs.HostsAway{}
+		return daemonset.HostsAway{}
 	case done < len(away):
 		message := fmt.Sprintf("this host reaches only %d of the %d selected hosts. Unreachable: %s", done, done+len(away), daemonset.Named(away))
-		return specs.HostsAway{Reason: reasons.MostHostsAway, Message: message}
+		return daemonset.HostsAway{Reason: reasons.MostHostsAway, Message: message}
 	case anyLost:
-		return specs.HostsAway{Reason: reasons.LostAfterUpdate, Message: "all reachable hosts are up to date. Unreachable: " + daemonset.Named(away)}
+		return daemonset.HostsAway{Reason: reasons.LostAfterUpdate, Message: "all reachable hosts are up to date. Unreachable: " + daemonset.Named(away)}
 	}
 	message := "all reachable hosts are up to date. These hosts will catch up when they return: " + daemonset.Named(away)
-	return specs.HostsAway{Reason: reasons.WillCatchUp, Message: message}
+	return daemonset.HostsAway{Reason: reasons.WillCatchUp, Message: message}
 }
 
 // awaitsCheck reports whether the open wave has yet to pass its check. A protected wave ends when it has.

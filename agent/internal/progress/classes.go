@@ -112,7 +112,7 @@ func (m *Manager) RefreshClasses(d *specs.Entry) {
 	if !d.ClassesStale {
 		return
 	}
-	if d.Doubts.ConfigUnobserved && d.Object != nil { // Entry.LacksConfig reads the view
+	if d.Tally.ConfigUnobserved && d.Object != nil { // Entry.LacksConfig reads the view
 		m.RefreshView(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, d)
 	}
 	d.Classes, d.Peers, d.ClassesStale, d.StatusStale = specs.Classes{}, specs.PeerCache{}, false, true

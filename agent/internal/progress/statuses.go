@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/level12"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/plan/daemonset"
@@ -99,36 +100,47 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	}
 	awaitLateHosts(d, statuses)
 	m.addBlockers(d, statuses)
+	d.Update = level12.Update(d.History.Update, statuses)
+
 	course := m.CourseOf(d)
 	rest := daemonset.Rest{
 		Done: d.Classes.Count[daemonset.ClassDone], Away: d.Classes.Count[daemonset.ClassAway],
 		Revision: specs.CurrentRevision(d.Revisions), Latest: d.Classes.Latest, Course: course,
 	}
-	status, at := daemonset.Sum(d.Object, statuses, rest)
-	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, at, rest.Course.Check)
-	doubts := d.DoubtsOf(statuses)
-	doubts.StaysHeld = d.FollowHold(status, m.Now())
-	doubts.InFirstWave = at.Wave == 1
-	doubts.Away = m.hostsAway(d, status, statuses)
-	outlook, recheck := daemonset.OutlookOf(d.Object, d.Revisions, statuses, d.Common.Stage, m.Now())
-	doubts.Outlook, doubts.StaysHalted = outlook, statusof.IsHalted(status) && !outlook.Undecided
-	// A halt does not stay if a door would roll back.
-	if statusof.IsHalted(status) && protect.RollsBack(d.Object.Annotations) {
-		back, _, _ := daemonset.Rollback(d.Object, d.Revisions, m.StatusesOf(d))
-		if back != nil {
-			doubts.StaysHalted = false
-			announceRollback(status.Conditions)
-		}
-	}
-	if !recheck.IsZero() {
-		d.WakeUpBy(recheck)
-	}
+	status, tally := daemonset.Sum(d.Object, statuses, rest)
+	m.WavePositions.Set(types.NamespacedName{Namespace: d.Object.Namespace, Name: d.Object.Name}, tally.Position, course.Check)
+	m.completeTally(&tally, d, status, statuses, course)
+	certificate := m.expiringCertificate(d, status, statuses)
+
 	if failure.BothFail(status) != d.BothFail() {
 		d.MarkDirty() // a door measures how long most pods fail
 	}
-	if doubts != d.Doubts || !reflect.DeepEqual(status, d.Object.Status) {
-		d.Object.Status, d.Doubts = status, doubts
+	d.Tally.Latest = tally.Latest // it matters only if a condition changes
+	if certificate != d.Certificate || !reflect.DeepEqual(tally, d.Tally) || !reflect.DeepEqual(status, d.Object.Status) {
+		d.Object.Status, d.Tally, d.Certificate = status, tally, certificate
 		m.specs.PublishDaemonSet(d)
+	}
+}
+
+// completeTally adds the facts that need this host's clock, its Nodes, or the statuses of all hosts.
+func (m *Manager) completeTally(t *daemonset.Tally, d *specs.Entry, sum appsv1.DaemonSetStatus, notable []daemonset.Status, course daemonset.WaveProgress) {
+	t.HoldStays = d.FollowHold(sum, m.Now())
+	t.Away = m.hostsAway(d, sum, notable)
+	for i := range notable {
+		t.ConfigUnobserved = t.ConfigUnobserved || d.LacksConfig(&notable[i])
+	}
+
+	var recheck time.Time
+	t.Outlook, recheck = daemonset.OutlookOf(d.Object, d.Revisions, notable, course, m.Now())
+	if !recheck.IsZero() {
+		d.WakeUpBy(recheck)
+	}
+
+	if statusof.IsHalted(sum) && protect.RollsBack(d.Object.Annotations) {
+		all := m.StatusesOf(d)
+		d.Update = level12.Update(d.History.Update, all)
+		target, _ := daemonset.RollbackTarget(d.Object, d.Revisions, d.Update, all)
+		t.RollbackFollows = target != nil
 	}
 }
 
@@ -288,13 +300,4 @@ func (m *Manager) AggregateStale(now time.Time) (sleep time.Duration) {
 		m.aggregatePace = m.PaceSince(began).AtLeast(core.BatchPause(len(m.hosts.Roster)))
 	}
 	return core.Tick
-}
-
-// announceRollback extends the message of a halted update.
-func announceRollback(conditions []appsv1.DaemonSetCondition) {
-	for i := range conditions {
-		if conditions[i].Type == daemonset.ConditionBlocked {
-			conditions[i].Message += "; meanwhile, picket rolls back if it can"
-		}
-	}
 }

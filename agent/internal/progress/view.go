@@ -32,7 +32,6 @@ func (m *Manager) RefreshView(name types.NamespacedName, d *specs.Entry) {
 		return
 	}
 	d.Common, d.Config = m.CommonOf(name, d)
-	_, d.ConfigRewritten = m.specs.LastRewrite(d)
 	waves := len(d.Waves)
 	d.Waves = daemonset.WavesOf(d.Object)
 	d.Common.Stage = m.stageOf(name, d)
@@ -50,8 +49,8 @@ func (m *Manager) ConfigChanged(name types.NamespacedName, d *specs.Entry) {
 	if d.Object == nil || d.Job != nil || !daemonset.RestartsOnConfig(d.Object) {
 		return
 	}
-	if now, _ := m.CommonOf(name, d); now.Changes != d.Common.Changes && (!d.Doubts.ConfigUnobserved || !d.ClassesStale) {
-		d.Doubts.ConfigUnobserved, d.ClassesStale = true, true
+	if now, _ := m.CommonOf(name, d); now.Changes != d.Common.Changes && (!d.Tally.ConfigUnobserved || !d.ClassesStale) {
+		d.Tally.ConfigUnobserved, d.ClassesStale = true, true
 		m.specs.PublishDaemonSet(d)
 	}
 }

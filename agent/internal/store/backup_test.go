@@ -18,6 +18,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/picketd/picket/agent/internal/agenttest"
@@ -27,6 +28,7 @@ import (
 	"github.com/picketd/picket/agent/internal/store/registry"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/manifest/backup"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -52,6 +54,10 @@ func text(h *agenttest.Host, o cache.Object) string {
 	switch o := o.(type) {
 	case *appsv1.DaemonSet:
 		o.Status = appsv1.DaemonSetStatus{}
+	case *appsv1.ControllerRevision:
+		if o.Annotations[revisionmeta.AnnotationOutcome] == revisionmeta.OutcomeProvisional { // a restore records a complete update
+			delete(o.Annotations, revisionmeta.AnnotationOutcome)
+		}
 	case *corev1.Node:
 		o.Status, o.CreationTimestamp.Time = corev1.NodeStatus{}, time.Time{}
 	case *corev1.Namespace:
@@ -134,8 +140,9 @@ func TestAllStateIsLostAndRestored(t *testing.T) {
 			h.Boot()
 		}
 		f.Within(time.Minute, "all hosts are ready everywhere", f.AllReady)
+		listed := slices.DeleteFunc(slices.Clone(file.Objects), func(o backup.Object) bool { return strings.Contains(o.Key, "ConfigSnapshot/") })
 		outcomes, told := f.Hosts[1].Restore(file.Objects, backup.Options{})
-		if outcomes[backup.Restored] != len(file.Objects) {
+		if outcomes[backup.Restored] != len(listed) {
 			t.Errorf("%v: %s", outcomes, told)
 		}
 		f.Within(time.Minute, "web is there", func() bool { return f.Everywhere(func(h *agenttest.FleetHost) bool { return h.WebReady(3, 3) }) })
@@ -150,7 +157,7 @@ func TestAllStateIsLostAndRestored(t *testing.T) {
 		if !slices.Equal(run, ran) || len(run) != 3 {
 			t.Errorf("running are %q, before %q", run, ran)
 		}
-		if outcomes, told := one.Restore(file.Objects, backup.Options{}); outcomes[backup.Unchanged] != len(file.Objects) {
+		if outcomes, told := one.Restore(file.Objects, backup.Options{}); outcomes[backup.Unchanged] != len(listed) {
 			t.Errorf("the second time: %v: %s", outcomes, told)
 		}
 	})
@@ -316,6 +323,28 @@ func TestRestoreOfWhatIsNotKnown(t *testing.T) {
 	})
 }
 
+// withoutRestoredUpdate removes what a restore records about the update of a DaemonSet: that it needs no canary, and has run on all hosts.
+func withoutRestoredUpdate(t *testing.T, body []byte) []byte {
+	var fields map[string]any
+	if err := json.Unmarshal(body, &fields); err != nil {
+		t.Fatal(err)
+	}
+	delete(fields, "update")
+	if revisions, _ := fields["revisions"].([]any); len(revisions) > 0 {
+		current := revisions[len(revisions)-1].(map[string]any)
+		unstructured.RemoveNestedField(current, "metadata", "annotations", revisionmeta.AnnotationOutcome)
+		if others, _, _ := unstructured.NestedMap(current, "metadata", "annotations"); len(others) == 0 {
+			unstructured.RemoveNestedField(current, "metadata", "annotations")
+		}
+	}
+
+	rest, err := json.Marshal(fields)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rest
+}
+
 // A backup of any release comes back in every later one. The files may not change, only get company.
 func TestStoredBackups(t *testing.T) {
 	for format := 1; format <= backup.Format; format++ {
@@ -336,7 +365,7 @@ func TestStoredBackups(t *testing.T) {
 			}
 			now := h.Backup().Objects
 			for i := range all {
-				if i >= len(now) || !registry.SameJSON(now[i].Body, all[i].Body) {
+				if i >= len(now) || !registry.SameJSON(withoutRestoredUpdate(t, now[i].Body), all[i].Body) {
 					t.Fatalf("%s is not what it was", all[i].Key)
 				}
 				now[i].Body, all[i].Body = nil, nil

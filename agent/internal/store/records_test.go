@@ -59,7 +59,7 @@ func storedMemory() state.Memory {
 	return state.Memory{
 		Failures:  daemonset.Failures{Generation: 3, Count: 2, Last: storedAt},
 		Evictions: map[string]daemonset.Eviction{"a=b:NoExecute": {Since: storedAt, Evicted: true}},
-		Rollout:   daemonset.Memory{Updating: true, Since: storedAt, For: version, Stuck: true, Broken: true, OnlyConfig: true, Away: daemonset.Digest{1}},
+		Rollout:   daemonset.Memory{Updating: true, Since: storedAt, For: version, Stuck: true, Broken: true, Away: daemonset.Digest{1}},
 		Said:      daemonset.AckedViews{Entry: 4, Version: version, Views: []daemonset.Digest{{2}, {3}}},
 	}
 }
@@ -126,7 +126,8 @@ func records(t *testing.T, dir string) []record {
 			r.Format = pods.RecordFormat
 			return r, err
 		}, r},
-		{"planner memory", 1, remembered, func(text string) (any, error) {
+		// Line 2 has format 1 too, without a field that is no longer used.
+		{"planner memory", 2, remembered, func(text string) (any, error) {
 			k, v, _ := strings.Cut(text, "=")
 			if err := db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("memory")).Put([]byte(k), []byte(v)) }); err != nil {
 				return nil, err

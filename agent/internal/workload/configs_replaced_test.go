@@ -102,7 +102,7 @@ func TestChangesOfContents(t *testing.T) {
 		door.After(20 * time.Second)
 		door.Apply(config(long+"port 81\n", ", new: z, kept: k}, binaryData: {blob: AAAB}"))
 		door.After(20 * time.Second)
-		changesOn := func(h *agenttest.FleetHost) []revisionmeta.Change {
+		changesOn := func(h *agenttest.FleetHost) []revisionmeta.Difference {
 			var list revisionmeta.ChangeList
 			body, err := f.Client(h, pki.Viewer).RESTClient().Get().AbsPath(route.DaemonSetChanges.Path("default", "web")).
 				Param("from", "1").Param("to", "2").DoRaw(t.Context())
@@ -111,7 +111,7 @@ func TestChangesOfContents(t *testing.T) {
 			}
 			return list.Changes
 		}
-		want := []revisionmeta.Change{
+		want := []revisionmeta.Difference{
 			{ConfigMap: "ship", Key: "blob", Note: "The binary value has changed."},
 			{ConfigMap: "ship", Key: "conf", Lines: []string{" same", " same", " same", "-port 80", "+port 81"}},
 			{ConfigMap: "ship", Key: "new", Lines: []string{"+z"}, Note: "The key was added."},

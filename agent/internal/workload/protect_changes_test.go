@@ -303,16 +303,8 @@ func TestEarlierContentsOfASecretDoNotStay(t *testing.T) {
 		f.door.Apply(agenttest.SecretOf("used", "three"))
 		f.door.After(time.Minute)
 		f.Must(f.door.Delete(objects.ResourceSecrets, "default", "used"))
-		expect(2*time.Minute, 0, "after the deletion")
-	})
-}
-
-func TestOnlyOpaqueSecretsHaveSnapshots(t *testing.T) {
-	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
-		f.install(strings.Replace(agenttest.SecretOf("used", "one"), "stringData", "type: example.com/certificate, stringData", 1) + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
-		if f.door.After(time.Minute); len(f.secretSnapshots()) > 0 {
-			t.Errorf("the snapshots are %q", f.secretSnapshots())
-		}
+		expect(9*time.Minute, 2, "nine minutes after the deletion")
+		expect(3*time.Minute, 0, "twelve minutes after the deletion")
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -42,7 +41,7 @@ func TestAnUndoThatRestoresNothingIsRefused(t *testing.T) {
 func TestAnUndoToAWithdrawnSecretIsRefused(t *testing.T) {
 	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
 		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
-		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
+		f.Must(f.door.WithdrawSecret("used"))
 		f.door.After(5 * time.Second)
 		f.door.Apply(agenttest.SecretOf("used", "two"))
 		f.door.After(10 * time.Second)

@@ -9,41 +9,23 @@ import (
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/pki"
-	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
-// Helm's hooks and many pipelines delete and create their Secret in each deployment.
-func TestASecretThatIsCreatedAgainUnchanged(t *testing.T) {
-	longtest.SkipUnlessEnabled(t)
-	withShape(t, "ss", func(f *shapedFleet) {
-		before := f.containers()
-		f.change(protectionStory{recreatesSecret: true})
-		f.Must(f.awaitVerdict())
-		f.tickFor(30)
-		if after := f.containers(); !slices.Equal(after, before) {
-			f.T.Errorf("the containers were %q, and are %q", before, after)
-		}
-
-		f.expect(protectionStory{image: "crash-0s", recreatesSecret: true, outcome: history.RolledBack})
-	})
-}
-
 func TestAPodRestartsBeforeANewSecretReachesIt(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	withShape(t, "ss", func(f *shapedFleet) {
 		before := f.containers()
-		f.change(protectionStory{password: "crash-40s", recreatesSecret: true})
+		f.change(protectionStory{password: "crash-40s", withdrawsSecret: true})
 		f.tickFor(10)
 		waiting := f.selected[0]
 		if f.containers()[0] != before[0] {
@@ -73,28 +55,24 @@ func TestAnUndoAcrossARotationSkipsTheWaves(t *testing.T) {
 		shape       string
 		secretFirst bool // a pipeline creates the Secret in a step of its own, so it has a revision
 		pause       int  // seconds before the undo
-		revision    int64
 	}{
-		"one host":                     {shape: "s", revision: 1},
-		"at once":                      {shape: "sss", revision: 1},
-		"later":                        {shape: "sss", pause: 15, revision: 1},
-		"a host is off":                {shape: "sssS", pause: 15, revision: 1},
-		"two steps":                    {shape: "sss", secretFirst: true, revision: 2},
-		"two steps, later":             {shape: "sss", secretFirst: true, pause: 30, revision: 2},
-		"two steps, to the first":      {shape: "sss", secretFirst: true, revision: 1},
-		"two steps, and a host is off": {shape: "sssS", secretFirst: true, revision: 2},
+		"one host":      {shape: "s"},
+		"at once":       {shape: "sss"},
+		"later":         {shape: "sss", pause: 15},
+		"a host is off": {shape: "sssS", pause: 15},
+		"two steps":     {shape: "sss", secretFirst: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withShape(t, c.shape, func(f *shapedFleet) {
 				if c.secretFirst {
-					f.change(protectionStory{password: "2", recreatesSecret: true})
+					f.change(protectionStory{password: "2", withdrawsSecret: true})
 					f.tickFor(10)
 				}
-				f.change(protectionStory{image: "2", password: "2", recreatesSecret: !c.secretFirst})
+				f.change(protectionStory{image: "2", password: "2", withdrawsSecret: !c.secretFirst})
 				f.Must(f.awaitVerdict())
 				f.tickFor(c.pause)
 
-				f.undoTo(c.revision)
+				f.undoTo(1)
 				f.tickFor(40) // a canary soaks for longer
 				if !report.IsDoneWhereReachable(f.door.DaemonSet("web"), false) && !f.door.RolledOut() {
 					f.T.Errorf("the undo waits: %s", f.door.Why().Rollout.Message)
@@ -114,7 +92,7 @@ func TestAnUndoAcrossARotationSkipsTheWaves(t *testing.T) {
 func TestAnUndoKeepsANewSecretOnTheCanary(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	withShape(t, "sss", func(f *shapedFleet) {
-		f.change(protectionStory{image: "2", password: "crash-40s", recreatesSecret: true})
+		f.change(protectionStory{image: "2", password: "crash-40s", withdrawsSecret: true})
 		f.tickFor(15)
 
 		f.undoTo(1)
@@ -137,7 +115,7 @@ func TestABadTemplateBesideARotationIsRolledBack(t *testing.T) {
 		for _, image := range []string{"crash-0s", "none", "unhealthy"} {
 			t.Run(shape+" "+image, func(t *testing.T) {
 				withShape(t, shape, func(f *shapedFleet) {
-					f.expect(protectionStory{image: image, password: "2", recreatesSecret: true, outcome: history.RolledBack})
+					f.expect(protectionStory{image: image, password: "2", withdrawsSecret: true, outcome: history.RolledBack})
 
 					f.change(protectionStory{image: "2", password: "2"})
 					f.Must(f.awaitVerdict())
@@ -153,7 +131,7 @@ func TestABadTemplateBesideARotationIsRolledBack(t *testing.T) {
 func TestARevertAfterARollbackAcrossARotationRestartsNothing(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	withShape(t, "sss", func(f *shapedFleet) {
-		f.expect(protectionStory{image: "crash-0s", password: "2", recreatesSecret: true, outcome: history.RolledBack})
+		f.expect(protectionStory{image: "crash-0s", password: "2", withdrawsSecret: true, outcome: history.RolledBack})
 		f.expectRestoredInHistory()
 		f.tickFor(400)
 		if n := f.countHostsWith("2"); n != 3 {
@@ -181,7 +159,7 @@ func TestABadNewSecretStaysOnTheCanary(t *testing.T) {
 		t.Run(story.password+" with image "+story.image, func(t *testing.T) {
 			withShape(t, "sss", func(f *shapedFleet) {
 				before := f.containers()
-				story.recreatesSecret = true
+				story.withdrawsSecret = true
 				f.change(story)
 				f.tickFor(900)
 				untouched := slices.DeleteFunc(f.containers(), func(id string) bool { return !slices.Contains(before, id) })
@@ -192,7 +170,7 @@ func TestABadNewSecretStaysOnTheCanary(t *testing.T) {
 					f.T.Error("the update has succeeded")
 				}
 
-				f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "login"))
+				f.Must(f.door.WithdrawSecret("login"))
 				f.change(protectionStory{image: "2", password: "3"})
 				f.Must(f.awaitVerdict())
 				if n := f.countHostsWith("3"); n != 3 {
@@ -204,11 +182,11 @@ func TestABadNewSecretStaysOnTheCanary(t *testing.T) {
 }
 
 // A host applies a Secret before the revisions of the same transaction, and pods may read it in between.
-func TestARevisionListsADeletedSecretAtOnce(t *testing.T) {
+func TestARevisionListsAWithdrawnSecretAtOnce(t *testing.T) {
 	withFleetToProtect(t, func(t *testing.T, f *protectedFleet) {
 		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
 		f.door.After(time.Minute)
-		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
+		f.Must(f.door.WithdrawSecret("used"))
 		f.door.After(10 * time.Second)
 
 		revisions := f.door.Entries()[agenttest.Web].Revisions
@@ -269,31 +247,12 @@ spec:
 		f.door.After(time.Minute)
 		good := configOfFirstRevision()
 
-		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
+		f.Must(f.door.WithdrawSecret("used"))
 		f.door.Apply(release("2"))
 		f.awaitImage("busybox:2")
 		f.door.After(30 * time.Second)
 		if now := configOfFirstRevision(); good == "" || now != good {
 			t.Errorf("while the pods are watched, a rollback would restore %q instead of %q", now, good)
-		}
-	})
-}
-
-// A host of release 1.3.0 starts no pod of a revision that lists a Secret as absent.
-func TestNoSecretIsWithdrawnBeforeTheUpgradeIsFinished(t *testing.T) {
-	agenttest.WithFleetAt(t, uint(fleetlevel.Level12)-1, 0, func(t *testing.T, fleet *agenttest.Fleet) {
-		f := &protectedFleet{Fleet: fleet, door: fleet.Add("host-01", true)}
-		f.Within(time.Minute, "the host is ready", f.AllReady)
-		f.install(agenttest.SecretOf("used", "one") + "\n---\n" + agenttest.WebWithSecret("busybox:1"))
-		f.door.After(time.Minute)
-		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "used"))
-		f.door.After(5 * time.Second)
-		f.door.Apply(agenttest.SecretOf("used", "two"))
-
-		for _, r := range f.door.Entries()[agenttest.Web].Revisions {
-			if id, isListed := revisionmeta.ContentsOf(r)["secret:used"]; !isListed || id == revisionmeta.Absent {
-				t.Errorf("revision %d lacks the Secret", r.Revision)
-			}
 		}
 	})
 }

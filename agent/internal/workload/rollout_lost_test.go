@@ -10,16 +10,20 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent"
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/signer"
 	"github.com/picketd/picket/cluster"
+	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
 )
 
@@ -350,6 +354,19 @@ func TestAHostThatIsHeardAndDecidesNothing(t *testing.T) {
 				return strings.Contains(c.Message, "host-03: unresponsive")
 			})
 		})
+
+		door := f.Hosts[1]
+		input := report.Input{DaemonSets: []report.DaemonSet{{DaemonSet: door.DaemonSet("web"), Why: door.Why()}}}
+		for _, node := range core.ListCached[*corev1.Node](door.Loop.Env, nodes.Resource) {
+			input.Nodes = append(input.Nodes, *node)
+		}
+		isNamed := func(p report.Problem) bool {
+			return p.Reason == reasons.HostBehind && slices.Contains(p.Hosts, "host-03")
+		}
+		if problems := report.Build(input).Problems; !slices.ContainsFunc(problems, isNamed) {
+			t.Errorf("picket status reports %+v", problems)
+		}
+
 		_ = last.Do(func() error {
 			last.Loop.LocalPods.Pods.Records.Dir = agent.DataDir(last.Config.DataDir).PodsDir()
 			delete(last.Loop.LocalPods.Strays, "stray")

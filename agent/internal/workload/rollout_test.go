@@ -17,6 +17,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 func TestRollingUpdate(t *testing.T) {
@@ -179,9 +180,33 @@ func TestRollbackPassesOverWhatHasFailed(t *testing.T) {
 // asSecret turns the ConfigMap settings, and the references to it, into a Secret.
 var asSecret = strings.NewReplacer("kind: ConfigMap", "kind: Secret", "\ndata:", "\nstringData:", "configMapRef", "secretRef")
 
-// Without protection, no revision has the contents of a Secret. So a bad Secret halts the update, and the template stays.
-func TestABadSecretIsNotRolledBack(t *testing.T) {
+func TestABadSecretIsRolledBackWithoutProtection(t *testing.T) {
 	agenttest.WithFleet(t, 3, func(t *testing.T, f *agenttest.Fleet) {
+		const annotations = `, picket.io/on-failure: Rollback, picket.io/progress-deadline: "30"`
+		f.Hosts[0].Apply(asSecret.Replace(agenttest.Settings("1") + "---\n" + agenttest.WebWithSettings("busybox:1", annotations)))
+		f.RollsOut(time.Minute, "busybox:1", 3)
+		time.Sleep(time.Minute)
+
+		first := f.Hosts[0]
+		first.Fake.SetFail("start web", errors.New("bad setting"))
+		first.Apply(asSecret.Replace(agenttest.Settings("bad")))
+		f.Within(2*time.Minute, "the change is rolled back", func() bool { return revisionmeta.HasFailed(first.DaemonSet("web")) })
+		first.Fake.SetFail("start web", nil)
+
+		time.Sleep(time.Minute)
+		for _, h := range f.Hosts {
+			running := h.Running()
+			if len(running) != 1 || slices.ContainsFunc(h.Fake.Config(running[0].ID).Env, func(v string) bool { return strings.HasSuffix(v, "=bad") }) {
+				t.Errorf("%s does not run the earlier Secret: %+v", h.Config.Node.Name, running)
+			}
+		}
+	})
+}
+
+// Until the upgrade from 1.4.0 is finished, only protected revisions have the contents of a Secret. So a bad Secret halts the update, and
+// the template stays.
+func TestABadSecretHaltsAtLevel12(t *testing.T) {
+	agenttest.WithFleetAt(t, 12, 3, func(t *testing.T, f *agenttest.Fleet) {
 		const annotations = `, picket.io/on-failure: Rollback, picket.io/progress-deadline: "30"`
 		f.Hosts[0].Apply(asSecret.Replace(agenttest.Settings("1") + "---\n" + agenttest.WebWithSettings("busybox:1", annotations)))
 		f.RollsOut(time.Minute, "busybox:1", 3)
@@ -197,15 +222,8 @@ func TestABadSecretIsNotRolledBack(t *testing.T) {
 		if image := f.Hosts[2].DaemonSet("web").Spec.Template.Spec.Containers[0].Image; image != "busybox:2" {
 			t.Errorf("it went back to %s", image)
 		}
-		shown := core.ListCached[*appsv1.ControllerRevision](f.Hosts[2].Loop.Env, objects.ResourceRevisions)
-		namesSecret := func(r *appsv1.ControllerRevision) bool {
-			return strings.HasPrefix(r.Annotations["kubernetes.io/change-cause"], "Secret/default/settings changed at 2000-01-01T")
-		}
-		if len(shown) != 2 || !slices.ContainsFunc(shown, namesSecret) {
-			t.Errorf("the history is %v", shown)
-		}
-		if why := f.Hosts[2].Own().Reason; !strings.Contains(why, "runs with older ConfigMaps or Secrets: waiting for host-01") {
-			t.Errorf("it says %q", why)
+		if why := f.Hosts[2].Why().Rollout; why.Revision != 2 || !strings.Contains(why.Message, "only the configuration has changed") {
+			t.Errorf("picket why shows %+v", why)
 		}
 	})
 }

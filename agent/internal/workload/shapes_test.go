@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/history"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/testkit/longtest"
 	"github.com/picketd/picket/runtime"
@@ -43,7 +44,8 @@ var fleetShapes = map[string]string{
 type protectionStory struct {
 	image, config, password string
 	secretType              corev1.SecretType
-	recreatesSecret         bool
+	recreatesSecret         bool // it is deleted first
+	withdrawsSecret         bool // it is deleted first, with --now
 	outcome                 history.Outcome
 }
 
@@ -58,7 +60,10 @@ var protectionStories = map[string]protectionStory{
 	"a failing check":    {image: "unhealthy", outcome: history.RolledBack},
 	"an anomaly":         {image: "mute", outcome: history.Held},
 	"a good new Secret":  {password: "2", recreatesSecret: true, outcome: history.Complete},
-	"a wrong new Secret": {password: "crash-0s", recreatesSecret: true, outcome: history.Halted},
+	"a wrong new Secret": {password: "crash-0s", recreatesSecret: true, outcome: history.RolledBack},
+
+	"a good Secret after a withdrawal":  {password: "2", withdrawsSecret: true, outcome: history.Complete},
+	"a wrong Secret after a withdrawal": {password: "crash-0s", withdrawsSecret: true, outcome: history.Halted},
 }
 
 // otherOutcomes matches the messages that announce another outcome.
@@ -80,7 +85,7 @@ func TestProtectionInEveryShape(t *testing.T) {
 // A canary replaces a broken pod without waiting for its wave.
 func TestACorrectionHasACanaryInEveryShape(t *testing.T) {
 	inEveryShape(t, func(f *shapedFleet) {
-		f.expect(protectionStories["a wrong new Secret"])
+		f.expect(protectionStories["a wrong Secret after a withdrawal"])
 		f.change(protectionStory{password: "crash-40s"})
 		if err := f.awaitVerdict(); err == nil || errors.Is(err, errNoVerdict) {
 			f.T.Errorf("a correction that crashes after 40 s ends with %v", err)
@@ -203,10 +208,13 @@ func (f *shapedFleet) addHost(i int, kind rune) {
 
 func (f *shapedFleet) change(s protectionStory) {
 	if s.recreatesSecret {
-		f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "login"))
-		for range 10 {
-			f.tick()
-		}
+		f.Must(f.door.Delete(objects.ResourceSecrets, "default", "login"))
+	}
+	if s.withdrawsSecret {
+		f.Must(f.door.WithdrawSecret("login"))
+	}
+	if s.recreatesSecret || s.withdrawsSecret {
+		f.tickFor(10)
 		if slices.Contains(f.containers(), "") {
 			f.T.Error("the deletion of the Secret has stopped a pod")
 		}
@@ -284,8 +292,7 @@ func (f *shapedFleet) awaitVerdict() error {
 		if f.door.RolledOut() || report.IsDoneWhereReachable(ds, false) {
 			return nil
 		}
-		awaitsRollback := report.IsHalted(ds) && !report.IsStalled(ds)
-		if err := report.RolloutError(ds); err != nil && !awaitsRollback {
+		if err := report.RolloutError(ds); err != nil && verdict.Of(ds).Fails() {
 			f.messages = append(f.messages, err.Error())
 			return err
 		}
@@ -402,11 +409,10 @@ func TestAReplacedDaemonSetThatCrashesHalts(t *testing.T) {
 	}
 }
 
-// A Secret that is not Opaque makes no revision, so the DaemonSet still has its first one.
 func TestTheFirstChangeOfATypedSecretHasACanary(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	const secretType = "example.com/login"
-	for password, isGood := range map[string]bool{"2": true, "crash-20s": false} {
+	for password, outcome := range map[string]history.Outcome{"2": history.Complete, "crash-20s": history.RolledBack} {
 		t.Run(password, func(t *testing.T) {
 			withShape(t, "s", func(f *shapedFleet) {
 				f.Must(f.door.Delete(corev1.Resource("secrets"), "default", "login"))
@@ -414,11 +420,7 @@ func TestTheFirstChangeOfATypedSecretHasACanary(t *testing.T) {
 				f.Must(f.awaitVerdict())
 				f.tickFor(180)
 
-				f.change(protectionStory{secretType: secretType, password: password})
-				err := f.awaitVerdict()
-				if isGood != (err == nil) || errors.Is(err, errNoVerdict) {
-					f.T.Errorf("the wait ends with %v", err)
-				}
+				f.expect(protectionStory{secretType: secretType, password: password, outcome: outcome})
 			})
 		})
 	}
@@ -442,7 +444,7 @@ func TestAHaltAnnouncesItsRollback(t *testing.T) {
 		for i := 0; i < 120 && !report.IsHalted(f.door.DaemonSet("web")); i++ {
 			f.tick()
 		}
-		if _, message := report.BlockedReason(f.door.DaemonSet("web")); !strings.Contains(message, "rolls back") {
+		if message := report.ConditionOf(f.door.DaemonSet("web"), "RolloutBlocked").Message; !strings.Contains(message, "rolls back") {
 			f.T.Errorf("the update is blocked with %q", message)
 		}
 	})
@@ -452,13 +454,12 @@ func TestAWaveThatWaitsForContactAnnouncesNoEndInThePast(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	for _, soak := range []string{"10s", "2m"} {
 		t.Run(soak, func(t *testing.T) {
-			withShape(t, "ss", func(f *shapedFleet) {
+			withShape(t, "s-", func(f *shapedFleet) {
 				f.door.Apply(agenttest.DefaultsOf(agenttest.ProtectOn + ", wave-soak: " + soak))
 				f.tickFor(5)
-				f.Hosts[1].PowerOff()
-				f.selected = f.selected[:1]
-				f.tickFor(5)
 				f.change(protectionStory{image: "2"})
+				f.tickFor(4)
+				f.Hosts[1].PowerOff()
 				f.expectEndsAhead(300)
 			})
 		})
@@ -489,21 +490,13 @@ func (f *shapedFleet) expectEndsAhead(seconds int) {
 	}
 }
 
-// The new pod may be why the other host does not return, so the canary must not pass alone.
-func TestACanaryThatLosesContactJustBeforeAChangeRestoresItsPod(t *testing.T) {
+// The new pod cannot be why the other host is gone.
+func TestAChangePassesIfTheOnlyOtherHostHasJustGoneOff(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)
 	withShape(t, "ss", func(f *shapedFleet) {
 		f.Hosts[1].PowerOff()
 		f.selected = f.selected[:1]
 		f.tickFor(5)
-		f.change(protectionStory{image: "2"})
-		if f.awaitVerdict() == nil {
-			f.T.Error("the change has passed without contact")
-		}
-
-		running := f.door.Running()
-		if len(running) != 1 || !slices.Contains(f.door.Fake.Config(running[0].ID).Env, "IMAGE=1") {
-			f.T.Errorf("the canary does not run its previous pod: %+v", running)
-		}
+		f.expect(protectionStories["a good change"])
 	})
 }

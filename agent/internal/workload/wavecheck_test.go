@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -62,7 +63,7 @@ func (f *checkedFleet) expectStay(period time.Duration, reason, text string) {
 	if !f.canary.Runs("busybox:2") || !f.door.Runs("busybox:1") || !f.Hosts[1].Runs("busybox:1") {
 		f.T.Fatalf("the update is not at the canary: %s", f.door.Why().Rollout.Message)
 	}
-	if got, _ := report.BlockedReason(f.door.DaemonSet("web")); got != reason || !strings.Contains(f.door.Why().Rollout.Message, text) {
+	if got := verdict.Of(f.door.DaemonSet("web")).Reason; got != reason || !strings.Contains(f.door.Why().Rollout.Message, text) {
 		f.T.Fatalf("the rollout is blocked by %q: %s; want %q with %q", got, f.door.Why().Rollout.Message, reason, text)
 	}
 }
@@ -192,7 +193,7 @@ func TestCheckWithoutAResult(t *testing.T) {
 		} {
 			f.report(tt[0], tt[1])
 			f.expectStay(4*wavecheck.Interval, reasons.CheckNotPassed, tt[2])
-			if got, _ := report.BlockedReason(f.canary.DaemonSet("web")); f.door.FleetStatus().OK || got != reasons.CheckNotPassed {
+			if got := verdict.Of(f.canary.DaemonSet("web")).Reason; f.door.FleetStatus().OK || got != reasons.CheckNotPassed {
 				t.Errorf("with %q, the door reports no problem, or the plain host reports %q", tt, got)
 			}
 		}

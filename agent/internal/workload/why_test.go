@@ -54,7 +54,8 @@ func TestFleetWhy(t *testing.T) {
 		if h := why.Hosts[2]; h.Pod != pod.Name || !h.Current || h.Revision != 1 {
 			t.Errorf("%+v, want its pod %s", h, pod.Name)
 		}
-		if why.Name != "web" || why.Generation != 1 || why.Rollout.Message != "2 of 2 pods are updated, 1 available; not available: host-03" {
+		const message = "complete: 2 of 2 pods are updated to revision 1; all reachable hosts are up to date. Unreachable: host-03"
+		if why.Name != "web" || why.Generation != 1 || why.Rollout.Message != message {
 			t.Errorf("%+v %+v", why.ObjectMeta, why.Rollout)
 		}
 		// A revision is as old as the write that made it: kubectl shows its age.

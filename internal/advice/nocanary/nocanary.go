@@ -14,8 +14,6 @@ import (
 
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
-	"github.com/picketd/picket/internal/spec/overrides"
-	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -35,36 +33,14 @@ func safeguards(ds *appsv1.DaemonSet) string {
 // HasSafeguards reports whether a DaemonSet has waves or an automatic rollback. Only such DaemonSets get warnings.
 func HasSafeguards(ds *appsv1.DaemonSet) bool { return safeguards(ds) != "" }
 
-// OfConfig returns a warning if a change of a ConfigMap or Secret bypasses the protections of a DaemonSet, and "" otherwise. hasType is
-// set for a Secret that is known not to be Opaque.
-func OfConfig(ds *appsv1.DaemonSet, config manifest.Ref, hasType bool) string {
-	hasSnapshots := protect.IsOn(ds.Annotations) && daemonset.RestartsOnConfig(ds) && !hasType
-	if !HasSafeguards(ds) || hasSnapshots || !slices.Contains(manifest.ConfigRefs(ds), config) {
+// OfConfig returns a warning if a change of a ConfigMap or Secret bypasses the protections of a DaemonSet, and "" otherwise.
+func OfConfig(ds *appsv1.DaemonSet, config manifest.Ref) string {
+	if !HasSafeguards(ds) || daemonset.RestartsOnConfig(ds) || !slices.Contains(manifest.ConfigRefs(ds), config) {
 		return ""
 	}
-	fix := "give each content a new name and immutable: true (with Helm, also the annotation helm.sh/resource-policy: keep)"
-	switch restarts := daemonset.RestartsOnConfig(ds); {
-	case config.Kind == manifest.KindConfigMap && !restarts:
-		fix = fmt.Sprintf(`set the annotation %s: "true" on the DaemonSet, or %s`, protect.RestartOnConfig, fix)
-	case config.Kind == manifest.KindConfigMap, restarts && !isMounted(ds, config):
-		return ""
-	}
-	return fmt.Sprintf("a change of %s reaches all hosts at once, without %s: %s", config, safeguards(ds), fix)
-}
-
-// HasType reports whether an object is a Secret of another type than Opaque.
-func HasType(object any) bool {
-	secret, ok := object.(*corev1.Secret)
-	return ok && secret.Type != "" && secret.Type != corev1.SecretTypeOpaque
-}
-
-func isMounted(ds *appsv1.DaemonSet, config manifest.Ref) bool {
-	for part := range overrides.Parts(&ds.Spec.Template) {
-		if slices.Contains(podspec.Configs(ds.Namespace, &corev1.PodSpec{Volumes: part.Volumes}), podspec.Ref(config)) {
-			return true
-		}
-	}
-	return false
+	return fmt.Sprintf(`a change of %s reaches all hosts at once, without %s: set the annotation %s: "true" on the DaemonSet, or give each `+
+		"content a new name and immutable: true (with Helm, also the annotation helm.sh/resource-policy: keep)",
+		config, safeguards(ds), protect.RestartOnConfig)
 }
 
 // OfUpdate returns the warnings about a change of a DaemonSet. Both versions have their defaults. revisions may include those of other

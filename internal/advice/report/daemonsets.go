@@ -9,6 +9,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
@@ -16,18 +17,14 @@ import (
 // IsSettled reports whether a rollout is complete and its pods are stable, so that the daemon set's counts are enough.
 func IsSettled(ds *appsv1.DaemonSet) bool { return isComplete(ds) && !isUnstable(ds) }
 
-func isComplete(ds *appsv1.DaemonSet) bool {
-	return ds.Status.ObservedGeneration >= ds.Generation && ConditionOf(ds, daemonset.ConditionProgressing).Reason == reasons.RolloutComplete
-}
+func isComplete(ds *appsv1.DaemonSet) bool { return verdict.Of(ds).IsCompleteEverywhere() }
 
 func isUnstable(ds *appsv1.DaemonSet) bool {
 	return ConditionOf(ds, daemonset.ConditionUnstable).Status == corev1.ConditionTrue
 }
 
 // HasNoHosts reports whether all hosts have observed a daemon set and none of them runs it.
-func HasNoHosts(ds *appsv1.DaemonSet) bool {
-	return isComplete(ds) && ds.Status.DesiredNumberScheduled == 0
-}
+func HasNoHosts(ds *appsv1.DaemonSet) bool { return verdict.Of(ds).State == verdict.NoHosts }
 
 // ConditionOf returns a condition of a daemon set; an empty one if it has none of that type.
 func ConditionOf(ds *appsv1.DaemonSet, kind appsv1.DaemonSetConditionType) appsv1.DaemonSetCondition {
@@ -69,6 +66,7 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *whyinfo.Why) {
 	}
 	s.addOutlook(ds)
 	s.addFailure(ds)
+	s.addExpiringCertificate(ds)
 	if p, outdated := OutdatedConfig(ds); outdated {
 		s.add(p)
 	}
@@ -79,36 +77,25 @@ func (s *Status) addDaemonSet(ds *appsv1.DaemonSet, why *whyinfo.Why) {
 // unless all pods are available and stable and the update waits for a user.
 func (s *Status) addUnexamined(ds *appsv1.DaemonSet) string {
 	p := Problem{DaemonSet: ds.Namespace + "/" + ds.Name, Reason: reasons.NotAvailable, Message: ConditionOf(ds, daemonset.ConditionAvailable).Message, Command: whyCommand(ds)}
-	state, waits := reasons.Progressing, false
-	switch progress, blocked := ConditionOf(ds, daemonset.ConditionProgressing), ConditionOf(ds, daemonset.ConditionBlocked); {
-	case isRolledBack(ds):
-		p.Reason, p.Message = reasons.RolledBack, progress.Message
-		s.add(p)
-		return p.Reason
-	case ds.Status.ObservedGeneration < ds.Generation:
-	case IsDoneWhereReachable(ds, true) && !isUnstable(ds):
+	v := verdict.Of(ds)
+	state := v.Rollout()
+	progress := ConditionOf(ds, daemonset.ConditionProgressing).Message
+
+	switch {
+	case v.State == verdict.RolledBack, v.State == verdict.WaitingForRegistry:
+		p.Reason, p.Message = state, progress
+	case state == reasons.Blocked:
+		p.Reason, p.Message = state, ConditionOf(ds, daemonset.ConditionBlocked).Message
+	case v.IsComplete() && !isUnstable(ds):
 		return state // the unreachable hosts are reported
-	case isComplete(ds):
-		state = reasons.Complete
-	case progress.Reason == reasons.RolloutPaused:
-		state, waits = reasons.Paused, true
-	case blocked.Reason == reasons.WaveHeld:
-		state, waits = reasons.Held, true
-	case blocked.Reason == reasons.WindowClosed:
-		state, waits = reasons.WaitingForWindow, true
-	case blocked.Status == corev1.ConditionTrue:
-		state, p.Reason, p.Message = reasons.Blocked, reasons.Blocked, blocked.Message
-	case progress.Reason == reasons.WaitingForDelete:
-		state, waits = reasons.WaitingForDelete, true
-	}
-	switch available := ds.Status.NumberAvailable == ds.Status.DesiredNumberScheduled; {
-	case !available || state == reasons.Blocked:
+	case ds.Status.NumberAvailable < ds.Status.DesiredNumberScheduled:
+		// p has the pods that are not available.
 	case isUnstable(ds):
 		p.Reason, p.Message = reasons.Unstable, ConditionOf(ds, daemonset.ConditionUnstable).Message
-	case waits:
+	case v.State.WaitsAsAsked() && ds.Status.ObservedGeneration >= ds.Generation:
 		return state
 	default:
-		p.Reason, p.Message = state, ConditionOf(ds, daemonset.ConditionProgressing).Message
+		p.Reason, p.Message = state, progress
 	}
 	s.add(p)
 	return state
@@ -129,6 +116,8 @@ func (s *Status) addWhy(why *whyinfo.Why) {
 	if why.Rollout.State == reasons.Blocked || why.Rollout.State == reasons.RolledBack {
 		s.add(rollout)
 	}
+	s.addUnresponsive(why)
+
 	explained := awaitsOnlyUnreachable(why.Hosts)
 	for _, h := range s.bestDetailsFirst(why.Hosts) {
 		if HasProblem(h) {
@@ -143,6 +132,18 @@ func (s *Status) addWhy(why *whyinfo.Why) {
 	if (why.Rollout.State == reasons.Progressing && !explained) || why.Rollout.State == reasons.Delayed {
 		rollout.SoakSeconds = soakAhead(why.Waves)
 		s.add(rollout)
+	}
+}
+
+// addUnresponsive adds the hosts that take no part in a daemon set's update, although they have no problem of their own.
+func (s *Status) addUnresponsive(why *whyinfo.Why) {
+	for _, h := range why.Hosts {
+		if h.Placed && h.State == reasons.Silent && s.healthyHosts.Has(h.Host) {
+			s.add(Problem{
+				DaemonSet: why.Namespace + "/" + why.Name, Hosts: []string{h.Host}, Reason: reasons.HostBehind, Message: h.Message, Since: h.Since,
+				Command: "journalctl -u picketd  # on that host",
+			})
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -57,6 +58,7 @@ func Build(in Input) *Status {
 		return s // upgraded hosts report no pods, so all advice about workloads would be wrong
 	}
 
+	s.healthyHosts = hostsWithout(s.Problems, in.Nodes)
 	s.addProtection(in)
 	s.addImages(in.ImagesAtRisk, in.DaemonSets, in.Nodes)
 	for _, ds := range in.DaemonSets {
@@ -73,6 +75,18 @@ func Build(in Input) *Status {
 		s.addJob(&in.Jobs[i])
 	}
 	return s
+}
+
+// hostsWithout returns the hosts that no problem names.
+func hostsWithout(problems []Problem, nodes []corev1.Node) sets.Set[string] {
+	hosts := sets.New[string]()
+	for i := range nodes {
+		hosts.Insert(nodes[i].Name)
+	}
+	for _, p := range problems {
+		hosts.Delete(p.Hosts...)
+	}
+	return hosts
 }
 
 // Status is the health report, and the schema of `picket status -o json` and yaml.
@@ -102,6 +116,8 @@ type Status struct {
 	Unprotected bool `json:"unprotected,omitempty"`
 	// Prune lists the objects that are in no manifest file any more; nil if there are none. It does not affect OK.
 	Prune *prune.Result `json:"prune,omitempty"`
+
+	healthyHosts sets.Set[string] // those without a problem of their own
 }
 
 // HostCounts counts hosts. Each host is ready, not ready, unreachable (NotHeard) or rebooting; it may also be cordoned or under pressure.

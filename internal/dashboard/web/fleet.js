@@ -102,8 +102,8 @@ function daemonSets(sets, hosts) {
 function rollout(s) {
   const r = s.rollout;
   if (!r.state) return "loading…";
-  if (r.state === "Complete") return s.cells.includes("f") ? "complete, but pods are unstable" : h("span", { class: "quiet" }, "complete");
-  if (r.state === "Progressing" && !/[ouf]/.test(s.cells) && s.cells.includes("s")) return h("span", { class: "quiet" }, "complete on all reachable hosts");
+  if (r.state === "Complete" && s.cells.includes("f")) return "complete, but pods are unstable";
+  if (r.state === "Complete") return h("span", { class: "quiet" }, s.cells.includes("s") ? "complete on all reachable hosts" : "complete");
   const counted = `${many(r.updated)} of ${many(r.desired)} updated`;
   if (r.state === "Blocked") return [waveSummary(s), `${s.heldByAnomaly ? "held by an anomaly" : "blocked"}: ${counted}`]; // the cause and the command are among the problems
   if (r.state === "RolledBack") return "failed and rolled back";

@@ -40,7 +40,9 @@ type Object struct {
 	Hash    []byte   `json:"hash"`
 	Content []byte   `json:"content"`
 	Past    [][]byte `json:"past,omitempty"`
-	// Checksum is a SHA-256 sum of the other fields. picket backup adds it; earlier releases ignore it.
+	// Unfinished is set for a DaemonSet whose current revision had yet to pass. Otherwise a restore gives that revision to all hosts at once.
+	Unfinished bool `json:"unfinished,omitempty"`
+	// Checksum is a SHA-256 sum of the fields from Key to Past. picket backup adds it; earlier releases ignore it.
 	Checksum []byte `json:"checksum,omitempty"`
 }
 

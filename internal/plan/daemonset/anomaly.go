@@ -139,7 +139,7 @@ func anomalyText(w messageArgs) string {
 // describeAnomalyHold explains a wave that an anomaly holds.
 func (b whyBuilder) describeAnomalyHold() (why, command string) {
 	why = anomalyHoldMessage + describeHosts(b.statuses, (*Status).holdsWave, func(s *Status) string { return s.Explain(b.ds.Name) })
-	if _, undo := b.undoAdvice(b.changedHosts()); undo != "" {
+	if _, undo := b.undoAdvice(); undo != "" {
 		return why, undo + "  # if the new pod is the cause; to accept the anomaly, run: " + promoteCommand(b.ds)
 	}
 	return why, promoteCommand(b.ds) + "  # accepts the anomaly; or apply a corrected version"

@@ -25,6 +25,7 @@ func (a *attempt) onPlan(previous func() string) {
 // onObserved draws the conclusions from what onPlan has recorded.
 func (a *attempt) onObserved() {
 	a.followOutage()
+	a.followSlowStop()
 	a.checkDeadline()
 	// A misscheduled pod fails no revision, so nothing else would end the turn.
 	if a.m.Stuck && !a.placement.ShouldRun {
@@ -53,12 +54,6 @@ func (a *attempt) onReplace(old Pod, available, isEarly bool) {
 		m.Broken = false
 	case !followsAttempt:
 		m.Broken = true
-	}
-	switch {
-	case old.Revision != a.view.Revision:
-		m.OnlyConfig = false
-	case oldPodRan:
-		m.OnlyConfig = true
 	}
 	m.Proven = ""
 	m.Health.Cleared = ""
@@ -93,7 +88,7 @@ func (a *attempt) onFound(pod Pod) {
 		a.onCreate(true, false)
 		a.checkDeadline()
 	case a.now.Sub(pod.Created) < probationTime: // it can still fail late
-		a.beginWatch(false, false)
+		a.beginWatch(false)
 		a.updateWatch()
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file derives ConditionBlocked from the statuses of the hosts: whether an update needs a user, and why.
@@ -102,7 +103,7 @@ func blockedCondition(ds *appsv1.DaemonSet, statuses []Status, course WaveProgre
 		hosts           func(*Status) bool // or nil, if the whole update waits
 		whole           bool
 	}{
-		{reasons.HostStuck, haltedMessage(ds, statuses), stuck, false},
+		{reasons.HostStuck, haltedMessage(ds, statuses, course.Update), stuck, false},
 		{reasons.CheckFailed, "halted: " + wave + ". Apply a working version", nil, running && course.Stage.Failed},
 		{reasons.RemovalHeld, removalMessage(ds) + "; if that is intended, run: " + promoteCommand(ds), nil, running && course.holdsRemoval(ds)},
 		{reasons.AnomalyHeld, anomalyHoldMessage, holdsWave, false},
@@ -143,7 +144,7 @@ func removalMessage(ds *appsv1.DaemonSet) string {
 }
 
 // haltedMessage returns why hosts are stuck, and the remedy.
-func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
+func haltedMessage(ds *appsv1.DaemonSet, statuses []Status, update revisionmeta.Update) string {
 	halted := "halted: a new pod did not become available within the progress deadline"
 	crash := describeCrash(ds, statuses)
 	switch limit, _ := MaxRestarts(ds); {
@@ -161,7 +162,7 @@ func haltedMessage(ds *appsv1.DaemonSet, statuses []Status) string {
 		return halted + ", and old pods fail too. Check the services that the pods depend on"
 	case !anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) && !s.cannotSetUpPod() }):
 		return halted + ". " + failure.HostAdvice
-	case onlyConfig(statuses, func(s *Status) bool { return isStuck(ds, s) }):
+	case update.Kind == revisionmeta.Restart:
 		return halted + " after ConfigMaps or Secrets changed. Fix them and apply them again"
 	}
 	return halted + ". Apply a working version"

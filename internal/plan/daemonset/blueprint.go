@@ -80,7 +80,7 @@ func (s Status) OfPod() Status {
 	s.Placed, s.Updating, s.Aside, s.Stuck = false, false, false, false
 
 	// Clear the pod's relation to the current revision.
-	s.Updated, s.Kept, s.OnlyConfig, s.LabelsChanged = false, false, false, false
+	s.Updated, s.Kept, s.Level12, s.LabelsChanged = false, false, false, false
 	s.Verdict = verdictNone
 
 	s.Job = JobStatus{ID: s.Job.ID, ExitCode: s.Job.ExitCode, Exited: s.Job.Exited}

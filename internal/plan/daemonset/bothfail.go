@@ -13,7 +13,7 @@ import (
 )
 
 // bothFailCondition returns failure.ConditionBothFail; none unless a rollback has not helped. desired counts the placed hosts.
-func bothFailCondition(ds *appsv1.DaemonSet, desired int32, statuses []Status, rest Rest) []appsv1.DaemonSetCondition {
+func bothFailCondition(ds *appsv1.DaemonSet, desired int32, statuses []Status) []appsv1.DaemonSetCondition {
 	if !revisionmeta.HasFailed(ds) {
 		return nil
 	}
@@ -35,7 +35,7 @@ func bothFailCondition(ds *appsv1.DaemonSet, desired int32, statuses []Status, r
 		return nil
 	}
 	c.Message = fmt.Sprintf("both versions fail: %d of %d pods are failing after the rollback, so the change may not be the cause", failing, desired)
-	return []appsv1.DaemonSetCondition{withTransitionTime(ds, statuses, rest, c)}
+	return []appsv1.DaemonSetCondition{c}
 }
 
 // isFailing reports whether a reachable host has reported trial.Failing.

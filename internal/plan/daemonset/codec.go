@@ -52,7 +52,7 @@ const (
 	bitAfterPhase = bitPhase << 3
 	bitAside      = bitAfterPhase
 	bitStuck      = bitAside << 1
-	bitOnlyConfig = bitStuck << 1
+	bitLevel12    = bitStuck << 1
 )
 
 var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, corev1.PodSucceeded, corev1.PodFailed, corev1.PodUnknown}
@@ -142,7 +142,7 @@ func (s *Status) marks() byte {
 }
 
 func (s *Status) flagBits() uint16 {
-	bits := bitIf(s.Placed, bitPlaced) | bitIf(s.Updating, bitUpdating) | bitIf(s.Aside, bitAside) | bitIf(s.Stuck, bitStuck) | bitIf(s.OnlyConfig, bitOnlyConfig)
+	bits := bitIf(s.Placed, bitPlaced) | bitIf(s.Updating, bitUpdating) | bitIf(s.Aside, bitAside) | bitIf(s.Stuck, bitStuck) | bitIf(s.Level12, bitLevel12)
 	if !s.HasPod {
 		return bits
 	}
@@ -211,7 +211,7 @@ func (r *reader) readStatus() Status {
 	s.HasPod = bits&bitPod != 0
 	s.Aside = bits&bitAside != 0
 	s.Stuck = bits&bitStuck != 0
-	s.OnlyConfig = bits&bitOnlyConfig != 0
+	s.Level12 = bits&bitLevel12 != 0
 	s.Generation = int64(r.readUvarint() & math.MaxInt64)
 	s.Code = Code(r.readBytes(1)[0])
 	s.Detail = r.readText()
@@ -258,7 +258,7 @@ func (r *reader) readPod(s *Status, bits uint16) {
 		s.Unstable = marks&markUnstable != 0
 		s.LabelsChanged = marks&markLabelsChanged != 0
 		s.Kept = marks&markKept != 0
-		s.Verdict = verdict(marks / markVerdict)
+		s.Verdict = podVerdict(marks / markVerdict)
 		if marks&markOverride != 0 {
 			s.Override = r.readBytes(1)[0]
 		}

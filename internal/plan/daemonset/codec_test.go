@@ -21,7 +21,7 @@ const podUID = "8d4841e6-3698-5264-9fab-82ce533b0bcd"
 // largest has the longest of everything, and more of what is cut.
 func largest() Status {
 	return Status{
-		View: Digest(bytes.Repeat([]byte{0xff}, 12)), Tag: [4]byte(bytes.Repeat([]byte{0xff}, 4)), Generation: math.MaxInt64, Placed: true, Aside: true, Stuck: true, OnlyConfig: true, HasPod: true, Ready: true,
+		View: Digest(bytes.Repeat([]byte{0xff}, 12)), Tag: [4]byte(bytes.Repeat([]byte{0xff}, 4)), Generation: math.MaxInt64, Placed: true, Aside: true, Stuck: true, Level12: true, HasPod: true, Ready: true,
 		Available: true, Updated: true, Updating: true, Terminating: true, Phase: corev1.PodUnknown, Revision: "2456789245",
 		PodUID: podUID, PodIPs: [2]netip.Addr{netip.MustParseAddr("fd00::ffff:ffff%eth0"), netip.MustParseAddr("255.255.255.255")},
 		Restarts: math.MaxInt32, LastRestart: time.Unix(math.MaxInt32*100, 0), ReadyContainers: math.MaxUint16,
@@ -206,7 +206,7 @@ func drawStatus(t *rapid.T) Status {
 	}
 	return Status{
 		View: Digest(rapid.SliceOfN(rapid.Byte(), 12, 12).Draw(t, "view")), Tag: [4]byte(rapid.SliceOfN(rapid.Byte(), 4, 4).Draw(t, "tag")),
-		Aside: rapid.Bool().Draw(t, "aside"), Stuck: rapid.Bool().Draw(t, "stuck"), OnlyConfig: rapid.Bool().Draw(t, "only config"), Generation: rapid.Int64().Draw(t, "generation"),
+		Aside: rapid.Bool().Draw(t, "aside"), Stuck: rapid.Bool().Draw(t, "stuck"), Level12: rapid.Bool().Draw(t, "level 12"), Generation: rapid.Int64().Draw(t, "generation"),
 		Placed: is("placed"), HasPod: is("pod"), Ready: is("ready"), Available: is("available"), Updated: is("updated"),
 		Updating: is("updating"), Terminating: is("terminating"),
 		Phase:    rapid.SampledFrom(append(phases[:], "Resting")).Draw(t, "phase"),

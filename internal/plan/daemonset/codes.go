@@ -145,9 +145,6 @@ var codeInfos = [...]codeInfo{
 
 	CodeRemoval: {reasons.Removal, func(w messageArgs) string { return "the update removes pod " + w.pod + " in the last wave" }},
 	CodeReplacing: {reasons.Replacing, func(w messageArgs) string {
-		if w.status.OnlyConfig {
-			return "pod " + w.pod + " is being replaced: its ConfigMaps or Secrets have changed"
-		}
 		return "pod " + w.pod + " of an older revision is being replaced"
 	}},
 	CodePaused:   {reasons.Paused, delayedText("the update is paused by the annotation " + AnnotationPaused)},

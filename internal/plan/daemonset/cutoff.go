@@ -63,6 +63,12 @@ func (a *attempt) followCutoff(previous func() string) {
 // followContact begins phaseRestoring when a canary with the new pod has had no contact for maxSilence.
 func (a *attempt) followContact(previous func() string) {
 	c := &a.m.Cutoff
+	// Hosts that are unreachable before the new pod exists say nothing about that pod, even if their last contact is recent.
+	mayBeCause := c.For != "" && (c.Count > 0 || !c.Since.IsZero() || a.hasNewPod())
+	if !a.peers().reachesLaterWaves && !mayBeCause {
+		*c = cutoff{}
+		return
+	}
 	if a.hasContact() {
 		c.For, c.Since = a.updateID(), time.Time{}
 		return
@@ -97,7 +103,7 @@ func (a *attempt) hasKeptContactThroughWatch() bool {
 func (a *attempt) hasNewPod() bool { return slices.ContainsFunc(a.pods, a.view.isNew) }
 
 // hasBetterPod reports whether the previous pod could help.
-func (a *attempt) hasBetterPod() bool { return !a.m.Watch.OnlyConfig && !a.isRollback() }
+func (a *attempt) hasBetterPod() bool { return !a.isRestart() && !a.isRollback() }
 
 // maxSilence is how long a canary keeps its new pod without contact.
 func (a *attempt) maxSilence() time.Duration {

@@ -101,6 +101,26 @@ func (a *attempt) followRestart() {
 	postpone(&m.Cutoff.Since)
 }
 
+// slowStop is how long an old pod may take to stop before the host saves that the deadline has yet to begin. A quick stop needs no write.
+const slowStop = time.Second
+
+// followSlowStop begins the deadline when the old pod has ended. Until then, deadlineStart excludes its grace period.
+func (a *attempt) followSlowStop() {
+	m := a.m
+	isStopping := func(pod Pod) bool { return pod.Terminating && !a.isCurrent(pod) }
+	awaitsOldPod := a.hasDeadline() && !a.hasCurrentPod() && slices.ContainsFunc(a.pods, isStopping)
+
+	switch {
+	case awaitsOldPod && a.hasPassed(m.Since.Add(slowStop)):
+		m.Stopping = true
+	case awaitsOldPod:
+		a.wakeAt(m.Since.Add(slowStop))
+	case m.Stopping && !m.Stuck:
+		m.Since = a.now
+		m.Stopping = false
+	}
+}
+
 // checkDeadline records that the new pod has missed its limit. The deadline does not run while the update is paused.
 func (a *attempt) checkDeadline() {
 	m := a.m

@@ -9,10 +9,10 @@ import (
 func (c *canary) upgradeAgent() {
 	m, w := c.o.Memory, c.o.Memory.Watch
 	c.o.Memory = Memory{
-		Updating: m.Updating, Since: latestOf(m.Since, m.StuckAt), For: m.For, Stuck: m.Stuck, Broken: m.Broken, OnlyConfig: m.OnlyConfig,
+		Updating: m.Updating, Since: latestOf(m.Since, m.StuckAt), For: m.For, Stuck: m.Stuck, Broken: m.Broken,
 		Anew: m.Anew, Last: m.Last, Isolation: m.Isolation, OthersUnable: m.OthersUnable, Halted: m.Halted, Away: m.Away,
 		Watch: watch{
-			Revision: w.Revision, Config: w.Config, Ignored: w.Ignored, OnlyConfig: w.OnlyConfig, Since: w.Since, Started: w.Started,
+			Revision: w.Revision, Config: w.Config, Ignored: w.Ignored, Restarts: w.Restarts, Since: w.Since, Started: w.Started,
 			Until: w.Until, Verdict: w.Verdict, Changed: w.Changed, OutageEnded: w.OutageEnded,
 		},
 	}
@@ -23,7 +23,7 @@ func TestAnUpgradeOfTheAgentDecidesLikeARestart(t *testing.T) {
 	type outcome struct {
 		disruptions             uint8
 		proven, stuck, rollback bool
-		verdict                 verdict
+		verdict                 podVerdict
 		waveEnds                bool
 	}
 	for name, before := range map[string]func(*canary){

@@ -69,9 +69,6 @@ func (w messageArgs) delayedMessage(why string) string {
 	if !w.status.HasPod {
 		return "no pod is running yet: " + why
 	}
-	if w.status.OnlyConfig {
-		return "pod " + w.pod + " runs with older ConfigMaps or Secrets: " + why
-	}
 	return "pod " + w.pod + " runs an older revision: " + why
 }
 

@@ -2,7 +2,7 @@ package daemonset
 
 import "time"
 
-// This file decides when a door has to roll an update back. rollback.go has the write.
+// This file decides when a door has to roll an update back. rollback.go chooses the target.
 
 // rollbackDelay is how long the other doors wait for the stuck host, which may be a plain host, to write the rollback.
 const rollbackDelay = 5 * time.Second

@@ -14,7 +14,7 @@ import (
 
 func TestASlowRestoredPodIsNotFailing(t *testing.T) {
 	c := newCanary(t, protected, func(u *updater) {
-		u.view.RolledBackFrom, u.o.Pods[0].Created = revA, u.o.Pods[0].ReadySince.Add(-2*time.Minute)
+		u.view.Update, u.o.Pods[0].Created = rollbackFrom(revA), u.o.Pods[0].ReadySince.Add(-2*time.Minute)
 	})
 	c.o.Pods = nil
 	c.expect("", "create bbbb SuccessfulCreate")

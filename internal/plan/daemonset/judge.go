@@ -1,167 +1,153 @@
 package daemonset
 
 import (
-	"time"
+	"slices"
 
-	"github.com/picketd/picket/internal/protocol/trial"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/verdict"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
-// This file decides whether a pod that has been available was disrupted, has failed or has recovered. In all functions, pod is zero if the
-// host has no live pod.
+// This file derives the verdict about an update. Nothing else does: show.go, picket why, the history and all clients map it by the table
+// of package verdict.
 
-// recoveryTime is how long a failed pod has to stay ready. Pod.Unstable alone is not enough, because a recreated pod starts as stable.
-const recoveryTime = 2 * time.Minute
+// Case is what Judge decides on.
+type Case struct {
+	// DaemonSet has the status of Sum, which may still be that of an earlier version. Tally belongs to that status.
+	DaemonSet *appsv1.DaemonSet
+	Tally
+	// Generation is the generation that users see.
+	Generation int64
+	// IsRetry: the revision has failed before, and no canary has passed since.
+	IsRetry bool
+	// RunsFallback: a tag of the revision has a digest that its registry has not confirmed.
+	RunsFallback bool
+}
 
-// judge sets the verdict about the watched pod.
-func (a *attempt) judge(pod Pod) {
-	w := &a.m.Watch
-	// An excuse that comes late does not end a halt.
-	if w.Verdict.Halts() {
-		a.judgePod(pod)
-	} else {
-		a.judgeUnlessExcused(pod)
+// Judgment is the result of Judge.
+type Judgment struct {
+	Case
+	// Verdict is about the user's last change. Current is about the current revision, and differs only after a rollback.
+	Verdict, Current verdict.Verdict
+	// UpToDate is the number of updated pods that users see. kubectl and Helm judge by the counts alone, so it is less than the desired
+	// number while the user's change does not run.
+	UpToDate int32
+}
+
+// Judge returns the verdict about an update.
+func Judge(c Case) Judgment {
+	j := Judgment{Case: c}
+	j.Current = verdict.Verdict{State: c.state(), RunsFallback: c.RunsFallback}
+	if j.Current.State.HasBlocker() {
+		j.Current.Reason = c.blocker()
 	}
-	if w.Verdict.isFailure() && a.watchesCurrent() {
-		a.judgeUpdate(pod)
+	if c.isObserved() {
+		j.Current.Away = c.Away.Reason
+	}
+
+	switch v := &j.Current; {
+	case v.State == verdict.Halted:
+		v.Final = !c.RollbackFollows && !c.Outlook.Undecided
+	case v.Reason == reasons.RemovalHeld, v.Reason == reasons.WaveStuck:
+		v.NeedsUser = true
+	case v.Reason == reasons.AnomalyHeld:
+		v.NeedsUser = c.HoldStays
+	case v.State == verdict.WaitingForWindow:
+		v.NeedsUser = c.IsRetry // otherwise a client would report success for a change that has only failed so far
+	}
+
+	j.Verdict = j.Current
+	if revisionmeta.HasFailed(c.DaemonSet) {
+		j.Verdict = verdict.Verdict{State: verdict.RolledBack, Final: true}
+	}
+	j.UpToDate = j.countUpToDate()
+	return j
+}
+
+// isObserved reports whether all reachable hosts have acted on the user's last change.
+func (c Case) isObserved() bool {
+	return c.DaemonSet.Status.ObservedGeneration >= c.Generation && !c.ConfigUnobserved
+}
+
+// blocker returns the reason of ConditionBlocked; "" if nothing blocks the update.
+func (c Case) blocker() string {
+	blocked := statusof.DaemonSet(c.DaemonSet.Status, ConditionBlocked)
+	if blocked.Status != corev1.ConditionTrue {
+		return ""
+	}
+	return blocked.Reason
+}
+
+func (c Case) state() verdict.State {
+	ds, blocker := c.DaemonSet, c.blocker()
+	isObserved := c.isObserved()
+	isDoneWhereReachable := slices.Contains([]string{reasons.WillCatchUp, reasons.LostAfterUpdate}, c.Away.Reason)
+
+	switch {
+	case isObserved && (blocker == reasons.HostStuck || blocker == reasons.CheckFailed):
+		return verdict.Halted
+	case isObserved && isDoneWhereReachable:
+		return c.stateWhenDone()
+	case isObserved && c.IsUpdated:
+		return c.stateOfPods()
+	case Paused(ds):
+		return verdict.Paused
+	case blocker == reasons.HostBehind:
+		return verdict.Blocked
+	case !isObserved:
+		return verdict.Progressing // any other blocker may be that of the previous change
+	case blocker == reasons.WaveHeld:
+		return verdict.Held
+	case blocker == reasons.WindowClosed:
+		return verdict.WaitingForWindow
+	case blocker != "" && blocker != reasons.Paused:
+		return verdict.Blocked
+	case isOnDelete(ds):
+		return verdict.WaitingForDelete
+	}
+	return verdict.Progressing
+}
+
+// stateOfPods returns the state of an update that has given all hosts the revision.
+func (c Case) stateOfPods() verdict.State {
+	switch s := c.DaemonSet.Status; {
+	case c.Away.Reason == reasons.MostHostsAway: // the counts lack the hosts that have never sent a status
+		return verdict.OutOfReach
+	case s.DesiredNumberScheduled == 0:
+		return verdict.NoHosts
+	case s.NumberUnavailable == 0:
+		return c.stateWhenDone()
+	case c.AwaitsCanary:
+		return verdict.Progressing
+	default:
+		return verdict.OfUnavailablePods(s)
 	}
 }
 
-func (a *attempt) judgeUnlessExcused(pod Pod) {
-	a.awaitWitness()
-	if a.isExcused() {
-		a.m.Watch.setVerdict(verdictNone, a.now)
-		return
+func (c Case) stateWhenDone() verdict.State {
+	if c.RunsFallback {
+		return verdict.WaitingForRegistry
 	}
-	a.judgePod(pod)
+	return verdict.Complete
 }
 
-// judgePod chooses between verdictNone, verdictDisrupted and verdictFailing.
-func (a *attempt) judgePod(pod Pod) {
-	w := &a.m.Watch
-	if w.Verdict.isFailure() {
-		a.judgeRecovery(pod)
-		return
+func (j Judgment) countUpToDate() int32 {
+	s := j.DaemonSet.Status
+	switch {
+	case j.Verdict.State == verdict.RolledBack, j.RunsFallback:
+		return 0
+	case s.UpdatedNumberScheduled < s.DesiredNumberScheduled:
+		return s.UpdatedNumberScheduled
 	}
-	a.judgeRecord()
-	if w.Verdict.isFailure() {
-		return
+
+	unproven := j.Failing
+	hasPassed := j.IsUpdated && s.NumberUnavailable == 0
+	if j.AwaitsCanary && !hasPassed {
+		unproven = max(unproven, 1)
 	}
-	switch a.phase() {
-	case phaseSoaking, phaseWatched:
-		a.judgeStartedPod(pod)
-	case phaseResuming:
-		a.judgeResumingPod(pod)
-	}
+	return max(0, s.UpdatedNumberScheduled-unproven)
 }
-
-// judgeRecord fails the pod for its recorded disruptions, whatever its state is now.
-func (a *attempt) judgeRecord() {
-	w := &a.m.Watch
-	// The pod is unstable by its record, or has exceeded max-restarts.
-	a.wakeAt(w.Record.UnstableUntil)
-	if a.hasFailedTrial() {
-		a.failUnlessBlip()
-	}
-	if w.Verdict.isFailure() {
-		return
-	}
-	if a.isKilledRepeatedly() {
-		a.wakeAt(a.killsCountUntil())
-		w.setVerdict(verdictFailing, a.now)
-		return
-	}
-	// The pod has not been ready for the progress deadline.
-	if w.Record.Down.IsZero() {
-		return
-	}
-	end := a.deadlineAfter(w.Record.Down)
-	a.wakeAt(end)
-	if a.hasPassed(end) {
-		w.setVerdict(verdictFailing, a.now)
-	}
-}
-
-// judgeStartedPod judges a pod that has not failed by its present state.
-func (a *attempt) judgeStartedPod(pod Pod) {
-	w := &a.m.Watch
-	// A single disruption stops counting after trial.RepeatTime.
-	last := pod.lastDisruption()
-	wasDisrupted := last.After(w.Started)
-	if wasDisrupted && pod.isSteady() {
-		a.wakeAt(last.Add(trial.RepeatTime))
-		wasDisrupted = !a.hasPassed(last.Add(trial.RepeatTime))
-	}
-	if pod.Ready && !wasDisrupted && !w.awaitsSecondKill() {
-		w.setVerdict(verdictNone, a.now)
-		return
-	}
-	if pod.Unstable {
-		a.failUnlessBlip()
-	}
-	// The watch lasts long enough to see a second disruption.
-	if w.Verdict == verdictNone {
-		w.setVerdict(verdictDisrupted, a.now)
-		w.extendTo(a.now.Add(trial.RepeatTime))
-	}
-}
-
-// judgeResumingPod fails a pod that is still down or crashing at the end of the progress deadline.
-func (a *attempt) judgeResumingPod(pod Pod) {
-	w := &a.m.Watch
-	end := a.deadlineAfter(w.Since)
-	if !a.hasPassed(end) {
-		a.wakeAt(end)
-		return
-	}
-	if !pod.isSteady() && pod.failsAfter(end) {
-		w.setVerdict(verdictFailing, a.now)
-	}
-}
-
-// judgeRecovery clears the verdict about a failed pod that has worked for recoveryTime.
-func (a *attempt) judgeRecovery(pod Pod) {
-	w := &a.m.Watch
-	if a.phase() == phaseResuming || !pod.isSteady() {
-		return
-	}
-	// A pod that has exceeded max-restarts recovers only by completing a soak time, see hasPassedTrial.
-	if a.hasFailedTrial() {
-		a.wakeAt(w.Record.UnstableUntil)
-		return
-	}
-	last := pod.lastDisruption()
-	if !a.hasPassed(last.Add(recoveryTime)) {
-		a.wakeAt(last.Add(recoveryTime))
-		return
-	}
-	if a.isKilledRepeatedly() {
-		a.wakeAt(a.killsCountUntil())
-		return
-	}
-	w.setVerdict(verdictNone, a.now)
-	w.Started = a.now
-	w.Trouble = trouble{}
-	w.extendTo(last.Add(trial.RepeatTime))
-}
-
-// failUnlessBlip fails a pod that was disrupted repeatedly. A blip has to last for that.
-func (a *attempt) failUnlessBlip() {
-	a.awaitEndOfBlip()
-	if !a.isBlip() {
-		a.m.Watch.setVerdict(verdictFailing, a.now)
-	}
-}
-
-// lastDisruption returns when the pod last restarted or changed its readiness.
-func (pod Pod) lastDisruption() time.Time {
-	if pod.Ready {
-		return latestOf(pod.ReadySince, pod.LastRestart)
-	}
-	return latestOf(pod.unavailableSince(), pod.LastRestart)
-}
-
-// isSteady reports whether the pod is ready and stable.
-func (pod Pod) isSteady() bool { return pod.Ready && !pod.Unstable }
-
-// failsAfter reports whether the pod is not ready, or was disrupted after t.
-func (pod Pod) failsAfter(t time.Time) bool { return !pod.Ready || pod.lastDisruption().After(t) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -139,12 +140,9 @@ func TestRollbackDoesNotUndoWhatKeptPodsRun(t *testing.T) {
 		"the previous revision broke a pod":   {"", keptStuck, "a"},
 	} {
 		history := after("a", "b", "c")
-		setAnnotation(&history[0].Annotations, revisionmeta.AnnotationOutcome, revisionmeta.OutcomeAvailable)
-		setAnnotation(&history[1].Annotations, revisionmeta.AnnotationOutcome, c.previous)
-		back, _, got := Rollback(makeDS(image("c")), history, []Status{kept, c.other})
-		if back != nil {
-			got = back.Spec.Template.Spec.Containers[0].Image
-		}
+		metav1.SetMetaDataAnnotation(&history[0].ObjectMeta, revisionmeta.AnnotationOutcome, revisionmeta.OutcomeAvailable)
+		metav1.SetMetaDataAnnotation(&history[1].ObjectMeta, revisionmeta.AnnotationOutcome, c.previous)
+		got := rollbackResult(makeDS(image("c")), history, []Status{kept, c.other})
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}

@@ -1,6 +1,7 @@
 package daemonset
 
 import (
+	"cmp"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -29,7 +30,8 @@ func MayReturnTo(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, sta
 			return nil
 		}
 	}
-	return []string{Fallback(withOutcome(history, last, "")), RevisionHash(history[last-1])}
+	previous := history[last-1]
+	return []string{RevisionHash(cmp.Or(revisionmeta.LastGood(history), previous)), RevisionHash(previous)}
 }
 
 // mayBeWatched reports whether a host may still watch its pod after an update has ended. A status does not show the watch of a healthy pod.

@@ -23,8 +23,8 @@ type Memory struct {
 	Proven string `json:",omitempty"`
 	// Broken: the pod that was replaced was not available, for a reason other than an update.
 	Broken bool
-	// OnlyConfig: the pod that was replaced was available and had the same template.
-	OnlyConfig bool
+	// Stopping: the old pod is slow to stop. The deadline begins again when it has ended.
+	Stopping bool `json:",omitempty"`
 	// Anew: the host's pod did not recover, so the host gets the new revision although its wave, which is next, is not open yet.
 	Anew bool `json:",omitempty"`
 	// Last is the revision of the host's last available pod that was not relabeled, if the DaemonSet has waves or a window.

@@ -24,7 +24,7 @@ var misscheduledPods = map[string]Status{
 	"a new pod":             {Revision: revB, Updated: true, Ready: true, Available: true},
 	"a new pod that fails":  {Revision: revB, Updated: true, Stuck: true, Verdict: verdictFailed},
 	"a relabeled pod":       {Revision: revB, Updated: true, Kept: true, Ready: true, Available: true},
-	"old Secrets":           {Revision: revB, OnlyConfig: true, Ready: true, Available: true},
+	"old Secrets":           {Revision: revB, Ready: true, Available: true},
 }
 
 // onTaintedHost completes the status of host-04.
@@ -84,7 +84,7 @@ func TestAMisscheduledPodChangesNoDecision(t *testing.T) {
 			u.hear("host-02", done)
 			u.o.Pods = []Pod{makePod(1, revB, ready)}
 		},
-		"a rollback":               func(u *updater) { u.view.RolledBackFrom = revA },
+		"a rollback":               func(u *updater) { u.view.Update = rollbackFrom(revA) },
 		"there is no other canary": func(u *updater) { u.hear("host-02", notSelected) },
 		"the new pod does not start": func(u *updater) {
 			u.o.Pods, u.o.Memory = []Pod{makePod(1, revB)}, Memory{Since: t0.Add(-time.Hour), Revision: revB, Broken: true, HadPod: true}
@@ -123,7 +123,7 @@ func TestAMisscheduledPodChangesNoOutcome(t *testing.T) {
 	history := historyOf(revAncient, revisionmeta.OutcomeAvailable, revA, revisionmeta.OutcomeAvailable, revB, "")
 	judge := func(statuses []Status, stage Stage) []any {
 		good := revisionmeta.LastGood(withLateOutcomes(history, statuses))
-		return []any{outcomeOf(Judge(history, ds, statuses, stage)[2]), good.Name, reliesOnPrevious(ds, statuses), sumOf(ds, statuses).Conditions[2].Reason}
+		return []any{OutcomeOf(ds, revB, "", statuses, stage), good.Name, reliesOnPrevious(ds, statuses), sumOf(ds, statuses).Conditions[2].Reason}
 	}
 	for _, statuses := range [][]Status{became(well), became(badly), became(midway), became(badly)[:1]} {
 		for _, stage := range []Stage{{}, {Waves: 2, Number: 1}, {Waves: 2, Number: 1, Failed: true}} {

@@ -55,7 +55,7 @@ func (p *planner) steadyRevision() (revision string) {
 		case s.Revision != p.view.Revision:
 			return ""
 		case s.Kept: // the revision may change only this host
-		case s.OnlyConfig || p.view.Common.Stage.Number == 0:
+		case p.isRestart() || p.view.Common.Stage.Number == 0:
 			revision = s.Revision
 		}
 	}

@@ -18,8 +18,8 @@ type peerSummary struct {
 	runsElsewhere, mayRunElsewhere bool
 	// hasWitness: a host tries the revision, and its pod was stable before. witnessPassed: such a host has completed its soak time.
 	hasWitness, witnessPassed bool
-	// hasLaterWaves: some host is outside the first wave.
-	hasLaterWaves bool
+	// hasLaterWaves: some host is outside the first wave. reachesLaterWaves: such a host is reachable.
+	hasLaterWaves, reachesLaterWaves bool
 	// newPods have the current revision, and the update has not reached oldPods.
 	newPods, oldPods podCount
 	// oldPodIsDown: one of the failing oldPods is not ready now.
@@ -84,6 +84,7 @@ func (p *planner) summarizePeers() *peerSummary {
 			sum.addNewPod(v, s)
 		}
 		if !peer.Failed {
+			sum.reachesLaterWaves = sum.reachesLaterWaves || peer.Wave != 1
 			sum.addWorkingPod(s, isInOwnWave)
 			sum.addProof(v, &peer)
 			sum.addOldPod(v, s, p.now)

@@ -123,7 +123,7 @@ func takesTurnAgain(c *canary) {
 	getsNewPod(c)
 }
 
-func asRollback(u *updater) { u.view.RolledBackFrom = revA }
+func asRollback(u *updater) { u.view.Update = rollbackFrom(revA) }
 
 // withProtection adds the defaults of a protected fleet, as a door does.
 func withProtection(u *updater) {

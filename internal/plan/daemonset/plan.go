@@ -267,6 +267,7 @@ func (p *planner) replacePod(old Pod, surging bool) {
 		p.createPod(why)
 	} else {
 		p.deletePod(old, reasons.RollingUpdate, why)
+		p.wakeAt(p.now.Add(slowStop)) // for followSlowStop: a pod that ignores its signal causes no further plan
 	}
 }
 

@@ -116,7 +116,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 		{name: "up to date [TestDaemonSetUpdatesNoTemplateChanged]", ds: makeDS(), pods: []Pod{makePod(1, revB, ready)}, want: []string{}},
 		{
 			name: "old and available [TestDaemonSetUpdatesPods]", ds: makeDS(), pods: []Pod{makePod(1, revA, ready)},
-			want: []string{"delete uid-1 RollingUpdate"}, reason: "pod web-1 is terminating",
+			want: []string{"delete uid-1 RollingUpdate"}, wake: slowStop, reason: "pod web-1 is terminating",
 		},
 		{
 			name: "old and terminating", ds: makeDS(), pods: []Pod{makePod(1, revA, ready, terminating)}, want: []string{}, reason: "pod web-1 is terminating",
@@ -127,7 +127,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 		},
 		{
 			name: "old and not ready [TestDaemonSetUpdatesAllOldPodsNotReady]", ds: makeDS(), pods: []Pod{makePod(1, revA)},
-			want: []string{"delete uid-1 RollingUpdate"}, reason: "pod web-1 is terminating",
+			want: []string{"delete uid-1 RollingUpdate"}, wake: slowStop, reason: "pod web-1 is terminating",
 		},
 		{
 			name: "paused: a healthy pod stays [TestDaemonSetUpdatesSaveOldHealthyPods]", ds: makeDS(pausing), pods: []Pod{makePod(1, revA, ready)}, want: []string{},
@@ -135,7 +135,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 		},
 		{
 			name: "paused: a pod that is not available is replaced all the same", ds: makeDS(pausing), pods: []Pod{makePod(1, revA)},
-			want: []string{"delete uid-1 RollingUpdate"}, reason: "pod web-1 is terminating",
+			want: []string{"delete uid-1 RollingUpdate"}, wake: slowStop, reason: "pod web-1 is terminating",
 		},
 		{
 			name: "paused: a missing pod is made", ds: makeDS(pausing), want: []string{"create bbbb SuccessfulCreate"}, reason: "no pod is running yet",
@@ -169,7 +169,7 @@ func TestPlanRollingUpdate(t *testing.T) {
 		{
 			name: "maxUnavailable 0% and maxSurge 0 still move", ds: makeDS(func(ds *appsv1.DaemonSet) {
 				ds.Spec.UpdateStrategy = rolling(intstr.FromString("0%"), intstr.FromInt32(0))
-			}), pods: []Pod{makePod(1, revA, ready)}, want: []string{"delete uid-1 RollingUpdate"}, reason: "pod web-1 is terminating",
+			}), pods: []Pod{makePod(1, revA, ready)}, want: []string{"delete uid-1 RollingUpdate"}, wake: slowStop, reason: "pod web-1 is terminating",
 		},
 	})
 }

@@ -304,7 +304,7 @@ func checkRest(t *rapid.T, ds *appsv1.DaemonSet, words []Status, sum appsv1.Daem
 			looked = append(looked, s)
 		}
 	}
-	if brief, _ := Sum(ds, looked, rest); !reflect.DeepEqual(brief, sum) {
+	if brief := shownStatus(ds, looked, rest); !reflect.DeepEqual(brief, sum) {
 		t.Fatalf("%d done and %d away hosts make another status when they are only counted:\n%+v\n%+v", rest.Done, rest.Away, brief, sum)
 	}
 }

@@ -21,7 +21,7 @@ var allowedImports = map[string][]string{
 	"fmt":             {"Sprintf", "Sprint", "Errorf"},
 	"hash/fnv":        nil,
 	"crypto/sha256":   {"Sum256"},
-	"maps":            {"Clone", "DeleteFunc"}, // not Keys or Values: their order is random
+	"maps":            {"Clone", "DeleteFunc", "Equal"}, // not Keys or Values: their order is random
 	"math":            nil,
 	"net/netip":       nil,
 	"slices":          nil,
@@ -41,6 +41,7 @@ var allowedImports = map[string][]string{
 	"github.com/picketd/picket/internal/spec/statusof":     nil,
 	"github.com/picketd/picket/internal/text/shortlist":    nil,
 	"github.com/picketd/picket/internal/protocol/trial":    nil,
+	"github.com/picketd/picket/internal/protocol/verdict":  nil,
 	"github.com/picketd/picket/internal/protocol/whyinfo":  nil,
 	"github.com/picketd/picket/internal/spec/wavecheck":    nil,
 	"github.com/picketd/picket/internal/spec/window":       {"State", "Annotation"}, // not the parser, which reads time zones

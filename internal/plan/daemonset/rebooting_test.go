@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // Each case is judged twice: with the host b rebooting on purpose, and without the mark.
@@ -39,9 +40,9 @@ func TestRebootingHostNeedsNoUser(t *testing.T) {
 			q, _, _ := webInTwoRevisions(t)
 			q.statuses = slices.Clone(tt.statuses)
 			q.statuses[1].HostRebooting = marked
-			q.ds.Status = sumOf(q.ds, q.statuses)
+			q.judge()
 			rollout, host := q.describeRollout(), q.describeHost(q.statuses[1], &corev1.Node{})
-			blocked := reasonOf(q.ds.Status, ConditionBlocked) != "NotBlocked"
+			blocked := statusof.DaemonSet(q.ds.Status, ConditionBlocked).Reason != "NotBlocked"
 			if got := [2]string{rollout.State, host.State}; got != want || blocked != (rollout.State == reasons.Blocked) {
 				t.Errorf("%s, marked %t: got %q (%s), blocked %t; want %q", tt.name, marked, got, rollout.Message, blocked, want)
 			}
@@ -53,7 +54,7 @@ func TestRebootingHostIsNotUnstable(t *testing.T) {
 	q, _, current := webInTwoRevisions(t)
 	for _, marked := range []bool{true, false} {
 		s := whyWord("a", current, true, func(w *Status) { w.Unstable, w.HostRebooting = true, marked })
-		if reason := reasonOf(sumOf(q.ds, []Status{s}), ConditionUnstable); (reason == "") != marked {
+		if reason := statusof.DaemonSet(sumOf(q.ds, []Status{s}), ConditionUnstable).Reason; (reason == "") != marked {
 			t.Errorf("marked %t: the condition has the reason %q", marked, reason)
 		}
 	}

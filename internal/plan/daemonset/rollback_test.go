@@ -51,22 +51,14 @@ func TestRollback(t *testing.T) {
 			before := ""
 			for _, r := range c.revisions {
 				if before != "" {
-					history = Judge(history, ds, became(before), Stage{})
+					history = withJudged(history, ds, became(before))
 				}
 				var img string
 				img, before, _ = strings.Cut(r, " ")
 				ds = makeDS(image(img))
 				history = NextHistory(history, ds, nil)
 			}
-			back, from, whyNot := Rollback(ds, history, became(badly))
-			got := whyNot
-			if back != nil {
-				got = back.Spec.Template.Spec.Containers[0].Image
-				to := NextHistory(history, back, nil)
-				if want := from + ">" + RevisionHash(to[len(to)-1]); back.Annotations[AnnotationRolledBack] != want || from != RevisionHash(history[len(history)-1]) {
-					t.Errorf("annotated %q, want %q", back.Annotations[AnnotationRolledBack], want)
-				}
-			}
+			got := rollbackResult(ds, history, became(badly))
 			if got != c.want {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -80,17 +72,15 @@ func TestOutcome(t *testing.T) {
 		change func(*Status)
 		want   string
 	}{
-		"well":                                {func(*Status) {}, revisionmeta.OutcomeAvailable},
-		"it is not placed":                    {func(s *Status) { *s = Status{Node: "b", Generation: 1} }, revisionmeta.OutcomeAvailable},
-		"it runs an older one":                {func(s *Status) { s.Updated, s.Revision = false, revA }, ""},
-		"it has not heard of it":              {func(s *Status) { s.Generation, s.Revision = 0, revA }, ""},
-		"its pod is not available":            {func(s *Status) { s.Available = false }, ""},
-		"it was lost":                         {func(s *Status) { s.Silent, s.Unheard, s.Generation = "no word", true, 0 }, revisionmeta.OutcomeAvailable},
-		"it was lost in its turn":             {func(s *Status) { s.Silent, s.Updating = "no word", true }, ""},
-		"it failed":                           {func(s *Status) { s.Available, s.Stuck = false, true }, revisionmeta.OutcomeFailed},
-		"it cannot create its pod":            {func(s *Status) { s.Updated, s.Revision, s.Aside = false, revA, true }, ""},
-		"it failed with a new ConfigMap":      {func(s *Status) { s.Available, s.Stuck, s.OnlyConfig = false, true, true }, revisionmeta.OutcomeAvailable},
-		"it has not taken up a new ConfigMap": {func(s *Status) { s.Updated, s.OnlyConfig = false, true }, revisionmeta.OutcomeAvailable},
+		"well":                     {func(*Status) {}, revisionmeta.OutcomeAvailable},
+		"it is not placed":         {func(s *Status) { *s = Status{Node: "b", Generation: 1} }, revisionmeta.OutcomeAvailable},
+		"it runs an older one":     {func(s *Status) { s.Updated, s.Revision = false, revA }, ""},
+		"it has not heard of it":   {func(s *Status) { s.Generation, s.Revision = 0, revA }, ""},
+		"its pod is not available": {func(s *Status) { s.Available = false }, ""},
+		"it was lost":              {func(s *Status) { s.Silent, s.Unheard, s.Generation = "no word", true, 0 }, revisionmeta.OutcomeAvailable},
+		"it was lost in its turn":  {func(s *Status) { s.Silent, s.Updating = "no word", true }, ""},
+		"it failed":                {func(s *Status) { s.Available, s.Stuck = false, true }, revisionmeta.OutcomeFailed},
+		"it cannot create its pod": {func(s *Status) { s.Updated, s.Revision, s.Aside = false, revA, true }, ""},
 	} {
 		words := became(well)
 		if c.change(&words[1]); revisionOutcome(makeDS(), words, Stage{}) != c.want {
@@ -112,15 +102,34 @@ func TestOutcomeOfWhatNobodyCanMake(t *testing.T) {
 	}
 }
 
-// TestJudge: nothing is noted of what nobody runs, and what was given is not changed.
-func TestJudge(t *testing.T) {
-	history, ds := after("a", "b"), makeDS()
-	if Judge(nil, ds, became(well), Stage{}) != nil || outcomeOf(Judge(history, ds, []Status{{Node: "a", Generation: 1}}, Stage{})[1]) != "" {
-		t.Error("it judges what is not there")
+func TestWhatNobodyRunsHasNoOutcome(t *testing.T) {
+	if got := OutcomeOf(makeDS(), revB, "", []Status{{Node: "a", Generation: 1}}, Stage{}); got != "" {
+		t.Errorf("the outcome is %q", got)
 	}
-	if got := Judge(history, ds, became(badly), Stage{}); outcomeOf(got[1]) != revisionmeta.OutcomeFailed || outcomeOf(got[0]) != "" || outcomeOf(history[1]) != "" {
-		t.Errorf("got %v, and %v is left", got[1].Annotations, history[1].Annotations)
+}
+
+// withJudged returns the history with the outcome of its current revision.
+func withJudged(history []*appsv1.ControllerRevision, ds *appsv1.DaemonSet, statuses []Status) []*appsv1.ControllerRevision {
+	last := len(history) - 1
+	outcome := OutcomeOf(ds, RevisionHash(history[last]), outcomeOf(history[last]), statuses, Stage{})
+	return append(history[:last:last], withOutcome(history[last], outcome))
+}
+
+// rollbackResult returns the image that a rollback restores, or why there is none.
+func rollbackResult(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status) string {
+	to, whyNot := RollbackTarget(ds, history, revisionmeta.Update{Kind: revisionmeta.Change}, statuses)
+	if to == nil {
+		return whyNot
 	}
+	template, err := Template(to)
+	if err != nil {
+		return err.Error()
+	}
+	return template.Spec.Containers[0].Image
+}
+
+func rollbackFrom(failed string) revisionmeta.Update {
+	return revisionmeta.Update{Kind: revisionmeta.Rollback, From: failed}
 }
 
 // A revision has not failed while nobody has tried it, although a pod is broken on a host whose wave is to come.

@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // situation is what one call of Plan knows about the DaemonSet and this host, and the timer for the next call. It has nothing about other
@@ -53,7 +54,9 @@ func (s *situation) isLeaving() bool {
 // updateID identifies the current revision with its contents.
 func (s *situation) updateID() string { return s.view.Revision + s.view.Config }
 
-func (s *situation) isRollback() bool { return s.view.RolledBackFrom != "" }
+func (s *situation) isRollback() bool { return s.view.Update.Kind == revisionmeta.Rollback }
+
+func (s *situation) isRestart() bool { return s.view.Update.Kind == revisionmeta.Restart }
 
 func (s *situation) isPaused() bool { return Paused(s.view.DaemonSet) }
 

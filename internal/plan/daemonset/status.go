@@ -22,13 +22,7 @@ func (p *planner) buildStatus() Status {
 	if s.Stuck && !s.Terminating {
 		s.Since = latestOf(p.Memory.Since, p.Memory.StuckAt)
 	}
-	hasOldContents := ok && !s.Updated && pod.Revision == p.view.Revision
-	s.OnlyConfig = p.Memory.OnlyConfig || hasOldContents
 	p.attempt.setVerdictFields(&s)
-	// Without other pods, only the canary can show that a failed check says nothing against the template.
-	if s.Updated && p.Memory.Watch.OnlyConfig && p.isProtectedCanary() {
-		s.OnlyConfig = true
-	}
 	// Other hosts wait even if this host is not placed.
 	s.Updating = p.Memory.Updating || p.isUpdating()
 	s.Trial = p.attempt.trialReport(&s, p.heldByWave)

@@ -316,8 +316,23 @@ func TestConditionsBeforeAnyHostHasSpoken(t *testing.T) {
 	}
 }
 
-// sumOf is Sum for a status of every host. It leaves the statuses unchanged.
+// sumOf returns the status that clients see for a status of every host. It leaves the statuses unchanged.
 func sumOf(ds *appsv1.DaemonSet, statuses []Status) appsv1.DaemonSetStatus {
-	sum, _ := Sum(ds, slices.Clone(statuses), Rest{})
-	return sum
+	return shownStatus(ds, slices.Clone(statuses), Rest{})
+}
+
+func shownStatus(ds *appsv1.DaemonSet, statuses []Status, rest Rest) appsv1.DaemonSetStatus {
+	return judgmentOf(ds, statuses, rest).Status(Display{Previous: ds.Status})
+}
+
+func judgmentOf(ds *appsv1.DaemonSet, statuses []Status, rest Rest) Judgment {
+	c := Case{DaemonSet: ds.DeepCopy(), Generation: ds.Generation}
+	c.DaemonSet.Status, c.Tally = Sum(ds, statuses, rest)
+	return Judge(c)
+}
+
+// judge gives the builder the verdict for its statuses.
+func (b *whyBuilder) judge() {
+	b.judgment = judgmentOf(b.ds, slices.Clone(b.statuses), Rest{Course: b.course})
+	b.ds = b.judgment.DaemonSet
 }

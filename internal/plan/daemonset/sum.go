@@ -10,7 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/text/shortlist"
 )
@@ -31,10 +33,40 @@ const (
 	maxReason = 200
 )
 
-// Sum combines the statuses of the fleet's hosts into the DaemonSet's status, and returns the position of an update in waves. Each member
-// needs a status, see Status.Silent and Status.Unheard, or must be summarized in rest. ds.Status is the previous result; only its
-// conditions' transition times and its collision count are used. Sum modifies statuses.
-func Sum(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonSetStatus, Position) {
+// Tally has what the counts and conditions of Sum do not show. Judge derives the verdict from both.
+type Tally struct {
+	Position
+	// IsUpdated: all hosts have acted on this version, all placed hosts have a pod of the revision, and no canary is on trial.
+	IsUpdated bool
+	// AwaitsCanary: the first wave of a protected update has not ended.
+	AwaitsCanary bool
+	// Failing counts the updated pods that do not work, although a client would accept them.
+	Failing int32
+	// Progress is the message of ConditionProgressing. Latest is the latest time in the statuses.
+	Progress string
+	Latest   time.Time
+
+	// The caller of Sum sets the following fields.
+
+	// ConfigUnobserved: a reachable host has not acted on a change of a Secret or ConfigMap that creates no generation.
+	ConfigUnobserved bool
+	// Outlook is set while a new pod is in trouble, but has not failed yet.
+	Outlook failure.Outlook
+	// RollbackFollows: the update has halted, and a door would roll it back.
+	RollbackFollows bool
+	// HoldStays: an anomaly has held the wave for a further soak time. Many holds end by themselves before that.
+	HoldStays bool
+	// Away is set if the update waits for nothing but hosts that are unreachable.
+	Away HostsAway
+}
+
+// HostsAway has the reason and the message of failure.ConditionHostsAway.
+type HostsAway struct{ Reason, Message string }
+
+// Sum combines the statuses of the fleet's hosts into the counts of the DaemonSet, and the conditions that do not depend on the verdict.
+// Each member needs a status, see Status.Silent and Status.Unheard, or must be summarized in rest. ds.Status is the previous result; only
+// its conditions' transition times and its collision count are used. Sum modifies statuses.
+func Sum(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonSetStatus, Tally) {
 	current := ""
 	if rest.Done > 0 {
 		current = rest.Revision
@@ -58,17 +90,39 @@ func Sum(ds *appsv1.DaemonSet, statuses []Status, rest Rest) (appsv1.DaemonSetSt
 		sum.UpdatedNumberScheduled += oneIf(s.HasPod && s.Updated)
 	}
 	sum.NumberUnavailable = sum.DesiredNumberScheduled - sum.NumberAvailable
-	at := rest.Course.currentPosition(ds, statuses, rest.Done > 0)
-	wave := rest.Course.describePosition(at)
-	complete := isComplete(ds, sum) && !rest.Course.judgesCanary(ds, statuses)
-	sum.Conditions = []appsv1.DaemonSetCondition{
-		withTransitionTime(ds, statuses, rest, availableCondition(ds, sum, statuses)),
-		withTransitionTime(ds, statuses, rest, progressingCondition(ds, sum, statuses, wave, complete)),
-		withTransitionTime(ds, statuses, rest, blockedCondition(ds, statuses, rest.Course, at, complete)),
+
+	course := rest.Course
+	t := Tally{
+		Position:  course.currentPosition(ds, statuses, rest.Done > 0),
+		IsUpdated: isComplete(ds, sum) && !course.judgesCanary(ds, statuses),
+		Failing:   countFailing(ds, statuses),
+		Latest:    latestTime(ds, statuses, rest),
 	}
-	sum.Conditions = append(sum.Conditions, unstableCondition(ds, statuses, rest)...)
-	sum.Conditions = append(sum.Conditions, bothFailCondition(ds, sum.DesiredNumberScheduled, statuses, rest)...)
-	return sum, at
+	hasOpenCanaryWave := course.Stage.OpenWave() == 1 && HasCanary(ds, course.Update)
+	t.AwaitsCanary = hasOpenCanaryWave || (t.Wave == 1 && protect.IsOn(ds.Annotations))
+	t.Progress = describeProgress(ds, sum, statuses, course.describePosition(t.Position), t.IsUpdated)
+
+	sum.Conditions = slices.Concat(
+		[]appsv1.DaemonSetCondition{availableCondition(ds, sum, statuses), blockedCondition(ds, statuses, course, t.Position, t.IsUpdated)},
+		unstableCondition(ds, statuses),
+		bothFailCondition(ds, sum.DesiredNumberScheduled, statuses),
+	)
+	for i, c := range sum.Conditions {
+		sum.Conditions[i] = withTransitionTime(c, ds.Status, t.Latest)
+	}
+	return sum, t
+}
+
+// countFailing returns Tally.Failing.
+func countFailing(ds *appsv1.DaemonSet, statuses []Status) (failing int32) {
+	isOfChart := ds.Annotations["meta.helm.sh/release-name"] != "" // Helm 3 accepts maxUnavailable pods that are not ready
+	for i := range statuses {
+		s := &statuses[i]
+		isDown := !s.Available && (s.Silent == "" || s.Updating)
+		fails := s.Stuck || s.Verdict.Halts() || (isOfChart && isDown)
+		failing += oneIf(fails && s.hasPlacedPod() && s.Updated)
+	}
+	return failing
 }
 
 // normalizedCopy returns a copy of the statuses after normalizeStatuses.
@@ -140,32 +194,24 @@ func availableCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, status
 	return c
 }
 
-func progressingCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, wave string, complete bool) appsv1.DaemonSetCondition {
-	c := appsv1.DaemonSetCondition{Type: ConditionProgressing, Status: corev1.ConditionTrue}
-	c.Message = fmt.Sprintf("%d of %d pods are updated", sum.UpdatedNumberScheduled, sum.DesiredNumberScheduled)
+// describeProgress returns Tally.Progress.
+func describeProgress(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, statuses []Status, wave string, isUpdated bool) string {
+	text := fmt.Sprintf("%d of %d pods are updated", sum.UpdatedNumberScheduled, sum.DesiredNumberScheduled)
+	stuck := func(s *Status) bool { return isStuck(ds, s) }
 	named := func(s *Status) bool {
 		needsUpdate := s.Placed && !s.Updated
 		return needsUpdate || isBehind(ds, s)
 	}
 	switch {
-	case anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) }):
-		c.Status, c.Reason = corev1.ConditionFalse, reasons.ProgressDeadlineExceeded
-		c.Message += withPrefix("; ", describeCrash(ds, statuses))
-		named = func(s *Status) bool { return isStuck(ds, s) }
-	case complete && sum.NumberUnavailable == 0:
-		c.Reason = reasons.RolloutComplete
-	case complete:
-		c.Reason = reasons.WaitingForAvailability
-		c.Message += fmt.Sprintf(", %d of them available", sum.NumberAvailable)
-	case Paused(ds):
-		c.Status, c.Reason = corev1.ConditionUnknown, reasons.RolloutPaused
-	case isOnDelete(ds):
-		c.Reason = reasons.WaitingForDelete
-	default:
-		c.Reason = reasons.RolloutInProgress
-		c.Message += withPrefix("; ", wave)
+	case anyStatus(statuses, stuck):
+		text += withPrefix("; ", describeCrash(ds, statuses))
+		named = stuck
+	case isUpdated && sum.NumberUnavailable > 0:
+		text += fmt.Sprintf(", %d of them available", sum.NumberAvailable)
+	case !isUpdated && !Paused(ds) && !isOnDelete(ds):
+		text += withPrefix("; ", wave)
 	}
-	c.Message += describeHosts(statuses, named, func(s *Status) string {
+	return text + describeHosts(statuses, named, func(s *Status) string {
 		switch {
 		case s.Silent != "":
 			return s.Silent
@@ -174,7 +220,6 @@ func progressingCondition(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus, stat
 		}
 		return s.Explain(ds.Name)
 	})
-	return c
 }
 
 func isComplete(ds *appsv1.DaemonSet, sum appsv1.DaemonSetStatus) bool {
@@ -199,11 +244,6 @@ func (s *Status) cannotUpdate() bool {
 	needsUpdate := s.Placed && !s.Updated
 	doesNotStart := s.Aside || s.Code == CodeAside
 	return needsUpdate && doesNotStart && !s.isHeldByWave()
-}
-
-// onlyConfig reports whether only ConfigMaps and Secrets have changed for the matching hosts. A rollback does not restore those.
-func onlyConfig(statuses []Status, match func(*Status) bool) bool {
-	return !anyStatus(statuses, func(s *Status) bool { return match(s) && !s.OnlyConfig })
 }
 
 // behindMessage is the text for a host that is behind. It has no generation, because a change outside the spec has none that users know.
@@ -247,19 +287,9 @@ func describeHosts(statuses []Status, match func(*Status) bool, why func(*Status
 	return " (" + shortlist.Semicolons.JoinFirst(named, matching) + ")"
 }
 
-// withTransitionTime sets a condition's transition time. An unchanged condition keeps its time. Otherwise it gets the latest time in the
-// statuses, but none before the last transition. No clock is read, so hosts with the same statuses show the same time.
-func withTransitionTime(ds *appsv1.DaemonSet, statuses []Status, rest Rest, c appsv1.DaemonSetCondition) appsv1.DaemonSetCondition {
-	before := statusof.DaemonSet(ds.Status, c.Type)
-	c.LastTransitionTime = before.LastTransitionTime
-	if before.Status == c.Status {
-		return c
-	}
-	latest := rest.Latest
-	created := ds.CreationTimestamp.Time
-	if created.After(latest) {
-		latest = created // no host has reported a status yet
-	}
+// latestTime returns the latest time in the statuses. No clock is read, so hosts with the same statuses show the same time.
+func latestTime(ds *appsv1.DaemonSet, statuses []Status, rest Rest) time.Time {
+	latest := latestOf(rest.Latest, ds.CreationTimestamp.Time) // no host may have reported a status yet
 	for i := range statuses {
 		for _, at := range [...]time.Time{statuses[i].Since, statuses[i].SilentSince} {
 			if at.After(latest) {
@@ -267,7 +297,15 @@ func withTransitionTime(ds *appsv1.DaemonSet, statuses []Status, rest Rest, c ap
 			}
 		}
 	}
-	if !latest.Before(before.LastTransitionTime.Time) {
+	return latest
+}
+
+// withTransitionTime sets a condition's transition time. An unchanged condition keeps its time. Otherwise it gets the latest time in the
+// statuses, but none before the last transition.
+func withTransitionTime(c appsv1.DaemonSetCondition, previous appsv1.DaemonSetStatus, latest time.Time) appsv1.DaemonSetCondition {
+	before := statusof.DaemonSet(previous, c.Type)
+	c.LastTransitionTime = before.LastTransitionTime
+	if before.Status != c.Status && !latest.Before(before.LastTransitionTime.Time) {
 		c.LastTransitionTime = metav1.NewTime(latest)
 	}
 	return c

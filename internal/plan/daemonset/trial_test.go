@@ -407,18 +407,18 @@ func TestADoorThatDoesNotTryRollsBack(t *testing.T) {
 
 func TestARollbackPrefersTheRevisionThatStillWorks(t *testing.T) {
 	first, second := makeDS(image("first")), makeDS(image("second"))
-	history := NextHistory(Judge(NextHistory(nil, first, nil), first, became(well), Stage{}), second, nil)
+	history := NextHistory(withJudged(NextHistory(nil, first, nil), first, became(well)), second, nil)
 	statuses := became(well)
 	for i := range statuses {
 		statuses[i].Revision, statuses[i].Unstable = RevisionHash(history[1]), true // an outage
 	}
 	third := makeDS(image("third"))
-	history = NextHistory(Judge(history, second, statuses, Stage{}), third, nil)
+	history = NextHistory(withJudged(history, second, statuses), third, nil)
 	statuses[0].Revision, statuses[0].Stuck, statuses[1].Updated = RevisionHash(history[2]), true, false
 	for recovered, want := range map[bool]string{true: "second", false: "first"} {
 		statuses[1].Unstable = !recovered
-		if back, _, whyNot := Rollback(third, history, statuses); back == nil || back.Spec.Template.Spec.Containers[0].Image != want {
-			t.Errorf("recovered %t: no rollback to %s: %s", recovered, want, whyNot)
+		if got := rollbackResult(third, history, statuses); got != want {
+			t.Errorf("recovered %t: no rollback to %s: %s", recovered, want, got)
 		}
 	}
 }

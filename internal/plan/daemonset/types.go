@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -36,8 +37,8 @@ type View struct {
 	History []*appsv1.ControllerRevision
 	// Fallback is the result of the function Fallback.
 	Fallback string
-	// RolledBackFrom is the result of the function RolledBackFrom.
-	RolledBackFrom string
+	// Update says what kind of write has made Revision current.
+	Update revisionmeta.Update
 	// Window is the state of the maintenance window by this host's clock. The caller plans again when it changes.
 	Window window.State
 	// Contact is when this host last had direct contact with a host outside the first wave. Only a protected canary needs it.
@@ -241,7 +242,7 @@ type Status struct {
 	Placed     bool
 	Aside      bool // it abstains, so it does not start under this view: for example, it cannot create the next pod
 	Stuck      bool // it has replaced a pod, and no pod was available within the progress deadline, or the new pod has failed late
-	OnlyConfig bool // only ConfigMaps or Secrets are new to its pod: it ran this template before
+	Level12    bool // a bit that only the agent's package level12 sets and reads
 
 	HasPod    bool
 	Ready     bool // never while the pod is being stopped
@@ -261,10 +262,10 @@ type Status struct {
 	ReadyContainers uint16 // see Pod
 	Containers      string // see Pod
 	Created         time.Time
-	Unstable        bool    // see PodUnstable
-	Override        uint8   // of Revision, see Pod
-	LabelsChanged   bool    // see Pod
-	Verdict         verdict // about a pod that is watched after its update
+	Unstable        bool       // see PodUnstable
+	Override        uint8      // of Revision, see Pod
+	LabelsChanged   bool       // see Pod
+	Verdict         podVerdict // about a pod that is watched after its update
 
 	Code   Code      // why not available or not updated
 	Detail string    // the subject of Code, cut to maxDetail bytes: a taint, a label, a time

@@ -46,13 +46,13 @@ func unstableText(pod, cause string, restarts int32) string {
 }
 
 // unstableCondition returns ConditionUnstable; none if all pods are stable.
-func unstableCondition(ds *appsv1.DaemonSet, statuses []Status, rest Rest) []appsv1.DaemonSetCondition {
+func unstableCondition(ds *appsv1.DaemonSet, statuses []Status) []appsv1.DaemonSetCondition {
 	named := describeHosts(statuses, (*Status).isUnstable, func(s *Status) string { return "pod " + PodName(ds.Name, s.PodUID) })
 	if named == "" {
 		return nil
 	}
 	c := appsv1.DaemonSetCondition{Type: ConditionUnstable, Status: corev1.ConditionTrue, Reason: reasons.RepeatedFailures, Message: "pods fail repeatedly" + named}
-	return []appsv1.DaemonSetCondition{withTransitionTime(ds, statuses, rest, c)}
+	return []appsv1.DaemonSetCondition{c}
 }
 
 // UnstablePodsMessage returns the message of NodePodsUnstable for a sorted list of pods; "" for none. It has no counts or times, because

@@ -7,22 +7,24 @@ import (
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
-// This file begins and ends the watch of a new pod, and moves the pod from phase to phase. judge.go decides whether the pod has failed, and
-// verdict.go what that means for the update. See "Late failures" in docs/design/rollouts.md.
+// This file begins and ends the watch of a new pod, and moves the pod from phase to phase. watchedpod.go decides whether the pod has failed,
+// and podverdict.go what that means for the update. See "Late failures" in docs/design/rollouts.md.
 
 // watch is a host's memory of the pod that an update gave it; zero if no pod is watched. It also covers a pod that is recreated.
 type watch struct {
 	Revision string
 	Config   string `json:",omitempty"`
-	// Ignored: the replaced pod was unstable, and no update was the cause. OnlyConfig: it had the same template, and had not failed.
-	Ignored, OnlyConfig bool `json:",omitempty"`
+	// Ignored: the replaced pod was unstable, and no update was the cause.
+	Ignored bool `json:",omitempty"`
+	// Restarts: the update is of the kind Restart.
+	Restarts bool `json:"OnlyConfig,omitempty"`
 	// Since is when the host began to wait for the pod to start. Started is when the pod had started; only later failures count.
 	Since, Started time.Time `json:",omitzero"`
 	// Until is the earliest end of the watch; zero until the pod has been available.
 	Until time.Time `json:",omitzero"`
 	// Verdict has had its value since Changed.
-	Verdict verdict   `json:",omitempty"`
-	Changed time.Time `json:",omitzero"`
+	Verdict podVerdict `json:",omitempty"`
+	Changed time.Time  `json:",omitzero"`
 	// OutageEnded is when the old pods recovered, with verdictOutage.
 	OutageEnded time.Time `json:",omitzero"`
 	// Record is the evidence from which the verdict follows.
@@ -46,14 +48,6 @@ func (w *watch) hasStarted() bool { return !w.Started.IsZero() }
 // resumedInTime reports whether the pod last began to start before the end of the watch.
 func (w *watch) resumedInTime() bool { return w.Since.Before(w.Until) }
 
-// doubtsTemplate reports whether the pod has a new template, and has failed or has never worked.
-func (w *watch) doubtsTemplate() bool {
-	if w.OnlyConfig {
-		return false
-	}
-	return w.Verdict.isFailure() || !w.wasAvailable()
-}
-
 // Restart makes the watch wait for the pod to start again, after a reboot or with a new pod. The record stays.
 func (w *watch) Restart(now time.Time) {
 	if w.exists() {
@@ -61,7 +55,7 @@ func (w *watch) Restart(now time.Time) {
 	}
 }
 
-func (w *watch) setVerdict(v verdict, now time.Time) {
+func (w *watch) setVerdict(v podVerdict, now time.Time) {
 	if w.Verdict != v {
 		w.Verdict, w.Changed, w.OutageEnded = v, now, time.Time{}
 	}
@@ -75,14 +69,12 @@ func (w *watch) extendTo(t time.Time) { w.Until = latestOf(w.Until, t) }
 func (a *attempt) watchesUpdates() bool { return !isOnDelete(a.view.DaemonSet) }
 
 // beginWatch watches the pod of the current revision, unless a rollback restores it.
-func (a *attempt) beginWatch(ignored, onlyConfig bool) {
+func (a *attempt) beginWatch(ignored bool) {
 	a.m.Watch = watch{}
-	// After a rollback, new contents of ConfigMaps or Secrets are a new change.
-	isRestored := a.isRollback() && !onlyConfig
-	if isRestored || !a.watchesUpdates() {
+	if a.isRollback() || !a.watchesUpdates() {
 		return
 	}
-	a.m.Watch = watch{Revision: a.view.Revision, Config: a.view.Config, Ignored: ignored, OnlyConfig: onlyConfig, Since: a.now}
+	a.m.Watch = watch{Revision: a.view.Revision, Config: a.view.Config, Ignored: ignored, Restarts: a.isRestart(), Since: a.now}
 	a.m.Watch.Record.Seen = a.now
 }
 
@@ -90,21 +82,18 @@ func (a *attempt) beginWatch(ignored, onlyConfig bool) {
 func (a *attempt) watchSuccessor(old Pod) {
 	w := a.m.Watch
 	wasJudged := w.covers(old) && !w.Ignored
-	templateFailed := wasJudged && w.doubtsTemplate()
 	// If the old pod crashed while it was judged, an update was the cause, and the new pod has no excuse.
 	ignored := a.crashes(old) && !wasJudged
-	onlyConfig := old.Revision == a.view.Revision && !templateFailed
-	a.beginWatch(ignored, onlyConfig)
+	a.beginWatch(ignored)
 	a.m.Watch.BeforeWaves = a.m.Watch.exists() && a.isProtected() && a.view.Common.Stage.Number == 0
 }
 
 // watchCreated watches a pod of the current revision that an attempt creates, unless the watch already covers it.
 func (a *attempt) watchCreated() {
 	w := a.m.Watch
-	sameTemplate := w.Revision == a.view.Revision
-	isCovered := sameTemplate && w.Config == a.view.Config
+	isCovered := w.Revision == a.view.Revision && w.Config == a.view.Config
 	if a.hasDeadline() && !isCovered {
-		a.beginWatch(w.Ignored, a.m.OnlyConfig && sameTemplate)
+		a.beginWatch(w.Ignored)
 	}
 }
 
@@ -112,13 +101,13 @@ func (a *attempt) watchCreated() {
 func (a *attempt) followPod(pod Pod) {
 	w := &a.m.Watch
 	switch {
-	case a.isRollback() && a.isCurrent(pod) && !w.OnlyConfig:
+	case a.isRollback() && a.isCurrent(pod):
 		*w = watch{} // the failed update has not reached this pod
 	case w.covers(pod): // it is the watched pod, or was recreated
 	case pod.Kept && w.Verdict.Halts():
 		w.Revision = pod.Revision // this revision retains the change that failed
 	case a.view.isNew(pod) && a.leadsOtherWaves():
-		a.beginWatch(pod.Unstable, false) // the memory is lost, or from a release without watches
+		a.beginWatch(pod.Unstable) // the memory is lost, or from a release without watches
 	default:
 		*w = watch{}
 	}

@@ -73,7 +73,7 @@ func TestLateFailuresNeedATenth(t *testing.T) {
 func TestLateFailuresThatAreIgnored(t *testing.T) {
 	for name, change := range map[string]func(*updater){
 		"relabeled":        func(u *updater) { u.view.Revision, u.o.Pods[0].Revision, u.o.Pods[0].Kept = "cccc", "cccc", true },
-		"after a rollback": func(u *updater) { u.view.RolledBackFrom = "cccc" },
+		"after a rollback": func(u *updater) { u.view.Update = rollbackFrom("cccc") },
 		"after the watch":  func(u *updater) { u.planAfter(protect.MinWatchTime) },
 		"after a long reboot": func(u *updater) {
 			u.o.Memory.Watch.Restart(u.now.Add(time.Hour))
@@ -148,9 +148,7 @@ func TestRollbackStartsNoOtherRollback(t *testing.T) {
 		ds.Spec.Template.Spec.Containers[0].Image = image
 		history = NextHistory(history, ds, nil)
 	}
-	back, _, _ := Rollback(ds, history, became(badly))
-	history = NextHistory(Judge(history, ds, became(badly), Stage{}), back, nil)
-	if again, _, whyNot := Rollback(back, history, became(badly)); again != nil || !strings.Contains(whyNot, "result of an automatic rollback") {
+	if again, whyNot := RollbackTarget(ds, history, rollbackFrom(revA), became(badly)); again != nil || !strings.Contains(whyNot, "result of an automatic rollback") {
 		t.Errorf("the reason is %q", whyNot)
 	}
 }
@@ -160,7 +158,7 @@ func TestRollbackSkipsWavesOnlyForTheFailedRevision(t *testing.T) {
 	for revision, want := range map[string]uint{revA: 2, "cccc": 1} {
 		u := newUpdater(t, makeDS(), "host-02")
 		u.view.DaemonSet.Annotations = map[string]string{protect.Waves: "zone=a", "picket.io/wave-soak": "Hold"}
-		u.view.Waves, u.view.RolledBackFrom = WavesOf(u.view.DaemonSet), revA
+		u.view.Waves, u.view.Update = WavesOf(u.view.DaemonSet), rollbackFrom(revA)
 		u.view.Common.Stage = Stage{Waves: 2}
 		u.hear("host-02", tells(func(s *Status) { s.Revision, s.Aside = revision, true }))
 		if got := u.plan().Stage; got != want {

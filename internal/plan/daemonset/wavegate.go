@@ -63,13 +63,13 @@ func (p *planner) isHaltedByPeer() bool {
 // needsNoWaves reports whether the revision was available on all hosts before, or a rollback replaces only pods of the failed revision.
 // Any other old pod would get a change that no wave has released, such as a new Secret.
 func (p *planner) needsNoWaves() bool {
-	failed := p.view.RolledBackFrom
 	if p.view.Ran {
 		return true
 	}
-	if failed == "" {
+	if !p.isRollback() {
 		return false
 	}
+	failed := p.view.Update.From
 	found := false
 	for _, pod := range p.placedPods() {
 		if !p.isCurrent(pod) && pod.Revision != failed {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -56,7 +57,8 @@ func TestTheRevisionOfAPodBeforeItsWave(t *testing.T) {
 		"the DaemonSet is new":                  {func(u *updater) { u.view.Others, u.view.Earlier, u.view.Common.Stage.Number = nil, nil, 0 }, revB},
 		"only ConfigMaps or Secrets are updated": {func(u *updater) {
 			u.view.Fallback = revA
-			u.hear("host-03", tells(func(s *Status) { s.Revision, s.OnlyConfig = revB, true }))
+			u.view.Update.Kind = revisionmeta.Restart
+			u.hear("host-03", tells(func(s *Status) { s.Revision = revB }))
 		}, revB},
 	} {
 		u := newGated(t)
@@ -111,7 +113,7 @@ func TestFallback(t *testing.T) {
 	} {
 		history := after("a", "b", "c")
 		for i, outcome := range outcomes {
-			setAnnotation(&history[i].Annotations, revisionmeta.AnnotationOutcome, outcome)
+			metav1.SetMetaDataAnnotation(&history[i].ObjectMeta, revisionmeta.AnnotationOutcome, outcome)
 		}
 		if got := Fallback(history); got != RevisionHash(history[want]) {
 			t.Errorf("%q: got %q, want revision %d", outcomes, got, want+1)

@@ -2,6 +2,7 @@ package daemonset
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -10,6 +11,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
 )
@@ -23,8 +25,14 @@ type WaveProgress struct {
 	Window  window.State
 	Check   *wavecheck.Round // this host's last round; nil unless the open wave has a check
 	Failure *failure.Failure // the failure that stands, if any; only NewWhy reads it
-	// SkipsCanary is set if all hosts get the revision at once although the DaemonSet is protected, as after replace --force.
-	SkipsCanary bool
+	Update  revisionmeta.Update
+}
+
+// HasCanary reports whether an update must pass a canary, and clients wait for the verdict. A DaemonSet that replaces a deleted one has
+// none, although the terminating pods of its predecessor may open the first wave.
+func HasCanary(ds *appsv1.DaemonSet, update revisionmeta.Update) bool {
+	isFirst := update.Kind == revisionmeta.Create || update.Kind == revisionmeta.Replace
+	return protect.IsOn(ds.Annotations) && (!isFirst || protect.PlacementOf(ds.Annotations).New)
 }
 
 // waveTitle returns a text such as "wave 1 of 4 (canary=true)".
@@ -149,7 +157,7 @@ func (c WaveProgress) currentPosition(ds *appsv1.DaemonSet, statuses []Status, t
 
 // judgesCanary reports whether a protected update still waits for the verdict about its canaries, even if they are the only hosts.
 func (c WaveProgress) judgesCanary(ds *appsv1.DaemonSet, statuses []Status) bool {
-	hasCanary := c.Stage.Waves > 0 && protect.IsOn(ds.Annotations) && !c.SkipsCanary
+	hasCanary := c.Stage.Waves > 0 && HasCanary(ds, c.Update)
 	if !hasCanary || c.Stage.HasEnded(1) {
 		return false
 	}
@@ -166,6 +174,9 @@ func (c WaveProgress) judgesCanary(ds *appsv1.DaemonSet, statuses []Status) bool
 // untriedWave returns the state of an open wave in which no host has tried the new revision. A host that began to reboot before the update
 // may belong to the wave, and may still try it. So may a host whose status has not arrived, or whose unavailable pod hides its wave.
 func (c WaveProgress) untriedWave(ds *appsv1.DaemonSet, statuses []Status) (state string, waitsFor []string) {
+	if c.Stage.OpenWave() == 1 && getsOtherCanaries(ds, statuses) {
+		return whyinfo.WaveOpen, protect.CopyOf(ds.Annotations).Canaries
+	}
 	state = whyinfo.WaveStuck
 	for i := range statuses {
 		s := &statuses[i]
@@ -179,6 +190,26 @@ func (c WaveProgress) untriedWave(ds *appsv1.DaemonSet, statuses []Status) (stat
 		}
 	}
 	return state, waitsFor
+}
+
+// getsOtherCanaries reports whether a door is about to replace the canaries that it has chosen. None of them has begun the update or can
+// do so, but another host can.
+func getsOtherCanaries(ds *appsv1.DaemonSet, statuses []Status) bool {
+	if protect.CanaryCount(ds.Annotations) == 0 {
+		return false
+	}
+	canaries := protect.CopyOf(ds.Annotations).Canaries
+	hasCandidate := false
+	for i := range statuses {
+		s := &statuses[i]
+		isCandidate := s.Placed && s.Silent == ""
+		hasBegun := s.Placed && (s.Updating || (s.HasPod && s.Updated))
+		if slices.Contains(canaries, s.Node) && (isCandidate || hasBegun) {
+			return false
+		}
+		hasCandidate = hasCandidate || isCandidate
+	}
+	return hasCandidate
 }
 
 // waitsFor reports whether a host keeps the current stage from ending. It mirrors Turn.allowsStageEnd as far as statuses allow.

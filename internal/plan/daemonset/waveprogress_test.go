@@ -115,12 +115,12 @@ func TestWhyInWaves(t *testing.T) {
 			ds.Annotations = map[string]string{protect.Waves: "host=a; host=b", protect.WaveSoak: tt.soak}
 		})
 		course := WaveProgress{Waves: WavesOf(q.ds), Stage: Stage{Waves: 3, Number: tt.stage}}
-		q.ds.Status, _ = Sum(q.ds, tt.words, Rest{Course: course})
+		judgment := judgmentOf(q.ds, tt.words, Rest{Course: course})
 		nodes := map[string]*corev1.Node{}
 		for _, w := range tt.words {
 			nodes[w.Node] = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"host": w.Node}}}
 		}
-		why := NewWhy(q.ds, q.history, tt.words, nodes, course)
+		why := NewWhy(judgment, q.history, tt.words, nodes, course)
 		if r := why.Rollout; r.State != tt.state || r.Message != tt.message || r.Command != tt.command {
 			t.Errorf("%s:\n got %s %q %q\nwant %s %q %q", tt.name, r.State, r.Message, r.Command, tt.state, tt.message, tt.command)
 		}

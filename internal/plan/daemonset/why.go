@@ -16,13 +16,14 @@ import (
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
-// NewWhy returns the Why of a DaemonSet with its history. statuses are in the order of the hosts' turns; nodes are keyed by name.
-func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node, course WaveProgress) *whyinfo.Why {
+// NewWhy returns the Why of a judged DaemonSet with its history. statuses are in the order of the hosts' turns; nodes are keyed by name.
+func NewWhy(j Judgment, history []*appsv1.ControllerRevision, statuses []Status, nodes map[string]*corev1.Node, course WaveProgress) *whyinfo.Why {
+	ds := j.DaemonSet
 	if course.Window.Closed {
 		statuses = slices.Clone(statuses)
 		course.addWindow(statuses)
 	}
-	b := whyBuilder{ds: ds, history: history, statuses: statuses, nodes: nodes, course: course, sets: map[string]*overrides.Set{}}
+	b := whyBuilder{ds: ds, judgment: j, history: history, statuses: statuses, nodes: nodes, course: course, sets: map[string]*overrides.Set{}}
 	why := &whyinfo.Why{ObjectMeta: metav1.ObjectMeta{Namespace: ds.Namespace, Name: ds.Name, UID: ds.UID, Generation: ds.Generation}, Rollout: b.describeRollout()}
 	why.Window = course.Window
 	why.Check = course.Check
@@ -32,7 +33,7 @@ func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses
 	for _, w := range statuses {
 		why.Hosts = append(why.Hosts, b.describeHost(w, nodes[w.Node]))
 	}
-	if why.Rollout.State == reasons.NoHosts {
+	if why.Rollout.State == reasons.NoHosts || (why.Rollout.State == reasons.Unavailable && why.Rollout.Desired == 0) {
 		why.Rollout.Message, why.Rollout.Command = b.noHosts(why.Hosts)
 	}
 	b.addWaves(why)
@@ -42,6 +43,7 @@ func NewWhy(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses
 // whyBuilder holds the arguments of one call of NewWhy.
 type whyBuilder struct {
 	ds       *appsv1.DaemonSet
+	judgment Judgment
 	history  []*appsv1.ControllerRevision
 	statuses []Status
 	nodes    map[string]*corev1.Node
@@ -58,9 +60,11 @@ func (b whyBuilder) currentRevision() (hash string, number int64) {
 	return RevisionHash(last), last.Revision
 }
 
+func (b whyBuilder) revisionNumber(hash string) int64 { return revisionNumber(b.history, hash) }
+
 // revisionNumber returns a revision's number, 0 if it is not in the history.
-func (b whyBuilder) revisionNumber(hash string) int64 {
-	for _, r := range b.history {
+func revisionNumber(history []*appsv1.ControllerRevision, hash string) int64 {
+	for _, r := range history {
 		if RevisionHash(r) == hash {
 			return r.Revision
 		}

@@ -61,7 +61,6 @@ func TestWhyInOneSentence(t *testing.T) {
 	elsewhere := func(ds *appsv1.DaemonSet) { ds.Namespace = "shop" }
 	stuck := func(w *Status) { updating(w); w.Stuck = true }
 	aside := func(w *Status) { w.Aside = true }
-	onlyConfig := func(w *Status) { w.OnlyConfig = true }
 	for _, tt := range []struct {
 		name                    string
 		change                  func(*appsv1.DaemonSet)
@@ -83,16 +82,6 @@ func TestWhyInOneSentence(t *testing.T) {
 		{"lost before the update", nil, []Status{whyWord("a", old, false, updating), whyWord("b", old, false, unheard, gone)}, reasons.Progressing, "0 of 2 pods are updated; a is updating", ""},
 		{"stuck", elsewhere, []Status{whyWord("a", current, true, stuck), whyWord("b", old, false, says(CodeHalted, "a"))}, reasons.Blocked, "blocked: 1 of 2 pods are updated; the new pod on a did not become available in time", "picket rollout undo ds/web -n shop"},
 		{
-			"stuck with a ConfigMap", nil,
-			[]Status{whyWord("a", current, true, stuck, onlyConfig), whyWord("b", current, false, onlyConfig, says(CodeHalted, "a"))},
-			reasons.Blocked, "blocked: 1 of 2 pods are updated; the new pod on a did not become available in time; only ConfigMaps or Secrets changed, so fix them and apply them again", "",
-		},
-		{
-			"no host can with a ConfigMap", nil,
-			[]Status{whyWord("a", current, false, aside, onlyConfig)},
-			reasons.Blocked, "blocked: 0 of 1 pods are updated; a cannot create the new pod; only ConfigMaps or Secrets changed, so fix them and apply them again", "",
-		},
-		{
 			"stuck, and nothing to go back to", func(ds *appsv1.DaemonSet) {
 				ds.Annotations = map[string]string{protect.OnFailure: "Rollback", revisionmeta.AnnotationOutcome: revisionmeta.OutcomeAvailable}
 			},
@@ -100,14 +89,6 @@ func TestWhyInOneSentence(t *testing.T) {
 			reasons.Blocked,
 			"blocked: 1 of 2 pods are updated; the new pod on a did not become available in time, and automatic rollback is not possible: revision 2 was available on all hosts before, so its pod template is not the cause",
 			"picket rollout undo ds/web",
-		},
-		{
-			"rolled back", func(ds *appsv1.DaemonSet) {
-				ds.Annotations = map[string]string{AnnotationRolledBack: old + ">" + current}
-			},
-			[]Status{whyWord("a", current, true), whyWord("b", current, true)},
-			reasons.Complete,
-			"complete: 2 of 2 pods are updated to revision 2 and available; rolled back from revision 1, which failed", "",
 		},
 		{"no host can", nil, []Status{whyWord("a", old, false, aside), whyWord("b", old, false, aside)}, reasons.Blocked, "blocked: 0 of 2 pods are updated; a, b cannot create the new pod", "picket rollout undo ds/web"},
 		{"only one host cannot", nil, []Status{whyWord("a", old, false, aside), whyWord("b", current, true)}, reasons.Blocked, "blocked: 1 of 2 pods are updated; a cannot create the new pod", ""},
@@ -118,7 +99,8 @@ func TestWhyInOneSentence(t *testing.T) {
 			changes = append(changes, tt.change)
 		}
 		q, _, _ := webInTwoRevisions(t, changes...)
-		q.ds.Status, q.statuses = sumOf(q.ds, tt.words), tt.words
+		q.statuses = tt.words
+		q.judge()
 		r := q.describeRollout()
 		if r.State != tt.state || r.Message != tt.message || r.Command != tt.command {
 			t.Errorf("%s:\n got %s %q %q\nwant %s %q %q", tt.name, r.State, r.Message, r.Command, tt.state, tt.message, tt.command)
@@ -129,10 +111,26 @@ func TestWhyInOneSentence(t *testing.T) {
 	}
 }
 
+func TestWhyNamesTheKindOfAHaltedUpdate(t *testing.T) {
+	_, old, current := webInTwoRevisions(t)
+	for update, want := range map[revisionmeta.Update]string{
+		{Kind: revisionmeta.Restart}:             "; only the configuration has changed, and its earlier contents cannot be restored, so fix it and apply it again",
+		{Kind: revisionmeta.Rollback, From: old}: "; rolled back from revision 1, which failed",
+	} {
+		q, _, _ := webInTwoRevisions(t)
+		q.statuses = []Status{whyWord("a", current, true, updating, func(w *Status) { w.Stuck = true })}
+		q.course.Update = update
+		q.judge()
+		if got := q.describeRollout().Message; !strings.HasSuffix(got, want) {
+			t.Errorf("%s: got %q, want the end %q", update.Kind, got, want)
+		}
+	}
+}
+
 func TestNoUndoWithoutAnEarlierRevision(t *testing.T) {
 	q, _, current := webInTwoRevisions(t)
 	q.history, q.statuses = q.history[1:], []Status{whyWord("a", current, true, updating, func(w *Status) { w.Stuck = true })}
-	q.ds.Status = sumOf(q.ds, q.statuses)
+	q.judge()
 	if r := q.describeRollout(); r.State != reasons.Blocked || r.Command != "" {
 		t.Errorf("got %+v", r)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -20,7 +21,7 @@ func TestAnEventNamesOnlyContentsThatAreNotStored(t *testing.T) {
 	} {
 		var p planner
 		p.view.DaemonSet, p.view.History = ds, NextHistory(nil, ds, nil)
-		setAnnotation(&p.view.History[0].Annotations, revisionmeta.AnnotationContents, stored)
+		metav1.SetMetaDataAnnotation(&p.view.History[0].ObjectMeta, revisionmeta.AnnotationContents, stored)
 		got := p.describeUnversioned(RevisionHash(p.view.History[0]))
 		if (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("with the contents %q: got %q, want %q", stored, got, want)

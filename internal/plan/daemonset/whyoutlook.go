@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file tells users what happens next while a new pod is in trouble, and when.
@@ -20,7 +21,8 @@ const slowStart = 30 * time.Second
 // OutlookOf describes the host that has been in trouble for the longest time, if the update has waves or a rollback and has not failed yet.
 // statuses must include all hosts whose pod is not available, is not updated or is soaking. The result may change at recheck, unless that
 // is zero, even if no status does.
-func OutlookOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, stage Stage, now time.Time) (o failure.Outlook, recheck time.Time) {
+func OutlookOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status, course WaveProgress, now time.Time) (o failure.Outlook, recheck time.Time) {
+	stage := course.Stage
 	if anyStatus(statuses, func(s *Status) bool { return isStuck(ds, s) }) {
 		return failure.Outlook{Undecided: !stage.Failed && !isRevisionBlamed(ds, statuses)}, recheck
 	}
@@ -48,7 +50,7 @@ func OutlookOf(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statu
 	if first == nil {
 		return o, recheck
 	}
-	o = failure.Outlook{Since: first.Trial.Since, Message: first.describeTrouble(ds) + ". " + describeConsequence(ds, history, statuses)}
+	o = failure.Outlook{Since: first.Trial.Since, Message: first.describeTrouble(ds) + ". " + describeConsequence(ds, history, course.Update, statuses)}
 	if troubled > 1 {
 		o.Message += fmt.Sprintf(". %d hosts are in trouble", troubled)
 	}
@@ -113,15 +115,14 @@ func (s *Status) describeTrouble(ds *appsv1.DaemonSet) string {
 }
 
 // describeConsequence returns what picket does if the update fails.
-func describeConsequence(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, statuses []Status) string {
+func describeConsequence(ds *appsv1.DaemonSet, history []*appsv1.ControllerRevision, update revisionmeta.Update, statuses []Status) string {
 	const halts = "If the update fails, it halts"
 	if !rollsBack(ds) {
 		return halts
 	}
-	back, _, whyNot := Rollback(ds, history, statuses)
-	if back == nil {
+	to, whyNot := RollbackTarget(ds, history, update, statuses)
+	if to == nil {
 		return halts + ", because " + whyNot
 	}
-	_, to, _ := strings.Cut(back.Annotations[AnnotationRolledBack], ">")
-	return fmt.Sprint("If the update fails, picket rolls back to revision ", whyBuilder{history: history}.revisionNumber(to))
+	return fmt.Sprint("If the update fails, picket rolls back to revision ", to.Revision)
 }

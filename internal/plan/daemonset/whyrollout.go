@@ -10,8 +10,8 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
-	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/text/shortlist"
@@ -23,63 +23,81 @@ const maxHostsNamed = 3
 // describeRollout describes the progress of the rollout in one sentence, with a command that lets a blocked one continue.
 func (b whyBuilder) describeRollout() whyinfo.Rollout {
 	s := b.ds.Status
-	r := whyinfo.Rollout{Desired: s.DesiredNumberScheduled, Updated: s.UpdatedNumberScheduled, Available: s.NumberAvailable}
+	r := whyinfo.Rollout{Desired: s.DesiredNumberScheduled, Updated: b.judgment.UpToDate, Available: s.NumberAvailable}
 	r.RevisionHash, r.Revision = b.currentRevision()
 	r.Files = revisionmeta.FilesOfChange(b.ds, b.history)
-	counted := fmt.Sprintf("%d of %d pods are updated", r.Updated, r.Desired)
-	if revisionmeta.HasFailed(b.ds) {
-		counted = fmt.Sprintf("%d of %d pods have the restored revision", r.Updated, r.Desired)
-	}
-	wave := b.course.describePosition(b.wavePosition())
-	why, command := b.describeBlocker(wave)
-	switch reason := reasonOf(s, ConditionProgressing); {
-	case reason == reasons.RolloutComplete && r.Desired == 0:
-		r.State = reasons.NoHosts // noHosts has the message
-	case reason == reasons.RolloutComplete:
-		r.State, r.Message = reasons.Complete, fmt.Sprintf("complete: %s to revision %d and available", counted, r.Revision)
-	case reason == reasons.RolloutPaused:
-		r.State, r.Message, r.Command = reasons.Paused, "paused: "+counted, rolloutCommand(b.ds, "resume")
-	case why != "" && reasonOf(s, ConditionBlocked) == reasons.WaveHeld:
-		r.State, r.Message, r.Command = reasons.Held, "held: "+counted+"; "+why, command
-	case reasonOf(s, ConditionBlocked) == reasons.WindowClosed && b.course.Window.Closed:
-		r.State, r.Message = reasons.WaitingForWindow, "waiting: "+counted+"; "+b.course.Window.Message
-		r.Command = rolloutCommand(b.ds, "resume") + " --ignore-window  # only if the update cannot wait"
-	case why != "":
-		r.State, r.Message, r.Command = reasons.Blocked, "blocked: "+counted+"; "+why+withPrefix("; the change came from ", r.Files), command
-	case b.waitsOnlyForReboots():
-		r.State, r.Message = reasons.WaitingForReboot, fmt.Sprintf("%d of %d pods are available%s", r.Available, r.Desired, b.describeReboots())
-	case reason == reasons.WaitingForDelete:
-		r.State, r.Message, r.Command = reasons.WaitingForDelete, counted+"; the other pods are replaced when you delete them (OnDelete)", b.deleteOldPod()
-	default:
-		r.State, r.Message = reasons.Progressing, counted+withPrefix("; ", wave)
-		if wave == "" {
-			r.Message += b.describeProgress()
-		}
-		r.Message += b.describeReboots()
-	}
+	r = b.describeState(r)
+
 	unstable := b.matchingHosts((*Status).isUnstable)
 	if len(unstable) > 0 {
 		r.Message += "; unstable on " + Named(unstable)
 	}
-	if reasonOf(s, ConditionBlocked) != reasons.AnomalyHeld { // otherwise the message has the hosts already
+	if b.judgment.Current.Reason != reasons.AnomalyHeld { // otherwise the message has the hosts already
 		r.Message += withPrefix("; anomaly on ", Named(b.matchingHosts((*Status).isAnomalous)))
 	}
-	if revisionmeta.HasFailed(b.ds) {
+	if b.judgment.Verdict.State == verdict.RolledBack {
 		return b.describeFailure(r)
 	}
 	r.Message += b.rolledBack()
 	return b.describeDelay(r)
 }
 
+// describeState adds the verdict about the current revision. The statuses only refine it: hosts that reboot are expected back, and a fault
+// does not block an update while other hosts still take their turns.
+func (b whyBuilder) describeState(r whyinfo.Rollout) whyinfo.Rollout {
+	v := b.judgment.Current
+	counted := fmt.Sprintf("%d of %d pods are updated", b.ds.Status.UpdatedNumberScheduled, r.Desired)
+	if b.judgment.Verdict.State == verdict.RolledBack {
+		counted = fmt.Sprintf("%d of %d pods have the restored revision", b.ds.Status.UpdatedNumberScheduled, r.Desired)
+	}
+	wave := b.course.describePosition(b.wavePosition())
+	why, command := b.describeBlocker(wave)
+
+	r.State = v.Rollout()
+	switch {
+	case v.State == verdict.NoHosts:
+		// noHosts has the message.
+	case v.IsCompleteEverywhere():
+		r.Message = fmt.Sprintf("complete: %s to revision %d and available", counted, r.Revision)
+	case v.State == verdict.WaitingForRegistry:
+		r.Message = "blocked: " + waitsForRegistry
+	case v.State == verdict.Paused:
+		r.Message, r.Command = "paused: "+counted, rolloutCommand(b.ds, "resume")
+	case v.State == verdict.Held && why != "":
+		r.Message, r.Command = "held: "+counted+"; "+why, command
+	case v.State == verdict.WaitingForWindow && b.course.Window.Closed:
+		r.Message = "waiting: " + counted + "; " + b.course.Window.Message
+		r.Command = rolloutCommand(b.ds, "resume") + " --ignore-window  # only if the update cannot wait"
+	case why != "":
+		r.Message, r.Command = "blocked: "+counted+"; "+why+withPrefix("; the change came from ", r.Files), command
+	case b.waitsOnlyForReboots():
+		r.State = reasons.WaitingForReboot
+		r.Message = fmt.Sprintf("%d of %d pods are available%s", r.Available, r.Desired, b.describeReboots())
+	case v.State == verdict.Complete:
+		r.Message = fmt.Sprintf("complete: %s to revision %d; %s", counted, r.Revision, b.judgment.Away.Message)
+	case v.State == verdict.OutOfReach:
+		r.Message = counted + ", but " + b.judgment.Away.Message
+	case v.State == verdict.WaitingForDelete:
+		r.Message, r.Command = counted+"; the other pods are replaced when you delete them (OnDelete)", b.deleteOldPod()
+	default:
+		r.State = reasons.Progressing
+		r.Message = counted + cmp.Or(withPrefix("; ", wave), b.describeProgress()) + b.describeReboots()
+	}
+	return r
+}
+
 // describeFailure describes an update that was rolled back. r describes the rollout of the restored revision.
 func (b whyBuilder) describeFailure(r whyinfo.Rollout) whyinfo.Rollout {
+	r.Restored = b.ds.Status.UpdatedNumberScheduled
+
 	failed := "the update"
 	number := b.revisionNumber(b.ds.Annotations[revisionmeta.AnnotationFailed])
 	if number > 0 {
 		failed = fmt.Sprintf("revision %d", number)
 	}
 	if r.State == reasons.Complete && len(b.history) > 0 {
-		r.Message = fmt.Sprintf("%d of %d pods run %s", r.Updated, r.Desired, revisionmeta.DescribeRestored(b.history[len(b.history)-1]))
+		restored := revisionmeta.DescribeRestored(b.history[len(b.history)-1])
+		r.Message = fmt.Sprintf("%d of %d pods run %s", r.Available, r.Desired, restored) + withPrefix("; ", b.judgment.Away.Message)
 	}
 	r.State, r.Message = reasons.RolledBack, failed+" failed and was rolled back"+withPrefix("; ", r.Message)
 	switch both := statusof.DaemonSet(b.ds.Status, failure.ConditionBothFail); {
@@ -92,10 +110,8 @@ func (b whyBuilder) describeFailure(r whyinfo.Rollout) whyinfo.Rollout {
 		r.Message += ". " + failure.HostAdvice
 	case r.Files != "":
 		r.Message += ". " + revisionmeta.CorrectFiles(r.Files)
-	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "" && protect.IsOn(b.ds.Annotations):
+	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "": // accepting would leave the object outdated
 		r.Command = "picket apply -f FILE  # the corrected ConfigMap or Secret, and the DaemonSet if it has changed too"
-	case b.ds.Annotations[revisionmeta.AnnotationSkipped] != "": // accepting would leave the ConfigMap outdated
-		r.Command = "picket apply -f FILE  # the corrected ConfigMap, and the DaemonSet if it has changed too"
 	default:
 		r.Command = revisionmeta.AcceptCommand(b.ds) + "  # accepts the restored revision; or apply a corrected version"
 	}
@@ -122,14 +138,12 @@ func (b whyBuilder) describeReboots() string {
 	return withPrefix("; rebooting: ", Named(b.matchingHosts((*Status).isAwayForReboot)))
 }
 
-// rolledBack returns a text if an automatic rollback made the current revision current.
+// rolledBack returns a text if a rollback has halted too. Otherwise a rollback that the user has accepted is no news.
 func (b whyBuilder) rolledBack() string {
-	from, to, _ := strings.Cut(b.ds.Annotations[AnnotationRolledBack], ">")
-	current, _ := b.currentRevision()
-	if to == "" || to != current {
+	if b.course.Update.Kind != revisionmeta.Rollback || b.judgment.Current.State != verdict.Halted {
 		return ""
 	}
-	return fmt.Sprintf("; rolled back from revision %d, which failed", b.revisionNumber(from))
+	return fmt.Sprintf("; rolled back from revision %d, which failed", b.revisionNumber(b.course.Update.From))
 }
 
 // notRolledBack returns why an automatic rollback does not happen although the DaemonSet asks for it.
@@ -137,24 +151,20 @@ func (b whyBuilder) notRolledBack() string {
 	if !rollsBack(b.ds) {
 		return ""
 	}
-	_, _, whyNot := Rollback(b.ds, b.history, b.statuses)
+	_, whyNot := RollbackTarget(b.ds, b.history, b.course.Update, b.statuses)
 	if whyNot != "" {
 		return ", and automatic rollback is not possible: " + whyNot
 	}
 	return ""
 }
 
-func reasonOf(s appsv1.DaemonSetStatus, condition appsv1.DaemonSetConditionType) string {
-	return statusof.DaemonSet(s, condition).Reason
-}
-
 // describeBlocker returns what blocks the rollout, and a command that helps: undo for a revision that cannot run, deletion for a host that
 // failed in its turn. why is "" if nothing blocks it or other hosts are still updating. wave describes the current wave.
 func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 	stuck := func(w *Status) bool { return isStuck(b.ds, w) }
-	switch reason := reasonOf(b.ds.Status, ConditionBlocked); {
+	switch reason := b.judgment.Current.Reason; {
 	case reason == reasons.HostStuck && anyStatus(b.statuses, stuck): // the condition may be a moment older than the statuses
-		hint, command := b.undoAdvice(stuck)
+		hint, command := b.undoAdvice()
 		hosts := Named(b.matchingHosts(stuck))
 		crash := describeCrash(b.ds, b.statuses)
 		failure := "the new pod on " + hosts + " did not become available in time"
@@ -168,17 +178,17 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 		}
 		return failure + b.notRolledBack() + hint, command
 	case reason == reasons.CheckFailed:
-		hint, command := b.undoAdvice(b.changedHosts())
+		hint, command := b.undoAdvice()
 		return wave + b.notRolledBack() + hint, command
 	case reason == reasons.RemovalHeld:
-		_, undo := b.undoAdvice(b.changedHosts())
+		_, undo := b.undoAdvice()
 		return removalMessage(b.ds), cmp.Or(undo, "picket apply -f FILE") + "  # to remove the pods instead, run: " + promoteCommand(b.ds)
 	case reason == reasons.AnomalyHeld:
 		return b.describeAnomalyHold()
 	case len(b.updatingHosts()) > 0:
 		// The update still makes progress, so the remaining reasons do not block it yet.
 	case reason == reasons.CheckNotPassed, reason == reasons.WaveHeld && b.course.isCheckInDoubt():
-		_, undo := b.undoAdvice(b.changedHosts())
+		_, undo := b.undoAdvice()
 		if undo != "" {
 			return wave, undo + "  # if the new pod is the cause; to end the wave without its check, run: " + promoteCommand(b.ds)
 		}
@@ -199,7 +209,7 @@ func (b whyBuilder) describeBlocker(wave string) (why, command string) {
 		isAside := (*Status).cannotUpdate
 		hint := ""
 		if b.ds.Status.UpdatedNumberScheduled == 0 { // otherwise the cause is the host, not the revision
-			hint, command = b.undoAdvice(isAside)
+			hint, command = b.undoAdvice()
 		}
 		return Named(b.matchingHosts(isAside)) + " cannot create the new pod" + hint, command
 	case reason == reasons.WaveHeld:
@@ -257,32 +267,15 @@ func (b whyBuilder) describeLateHosts(late []string) (why, command string) {
 		"picket delete node " + late[0] + "  # continues without the host, and deletes its labels; picket admit adds it again"
 }
 
-// changedHosts selects the hosts whose statuses show what the update changes: those that wait for it, or else the canaries.
-func (b whyBuilder) changedHosts() func(*Status) bool {
-	if anyStatus(b.statuses, (*Status).isOld) {
-		return (*Status).isOld
-	}
-	return (*Status).hasPlacedPod
-}
-
 // undoAdvice returns the command that restores the last revision that has not failed, or a hint if that would not help.
-func (b whyBuilder) undoAdvice(cannot func(*Status) bool) (hint, command string) {
-	hint = b.unrecordedConfigHint()
-	if hint != "" && onlyConfig(b.statuses, cannot) {
-		return hint, ""
-	}
-	if onlyConfig(b.statuses, cannot) {
-		last := len(b.history) - 1
-		if last >= 0 && metav1.HasAnnotation(b.history[last].ObjectMeta, revisionmeta.AnnotationContents) {
-			return "; only Secrets changed, so fix them and apply them again. Secrets are never rolled back, and reach mounted files at once: " +
-				"for configuration in a Secret, use a new name for each content (with Helm, also helm.sh/resource-policy: keep)", ""
-		}
-		return "; only ConfigMaps or Secrets changed, so fix them and apply them again", ""
+func (b whyBuilder) undoAdvice() (hint, command string) {
+	if b.course.Update.Kind == revisionmeta.Restart {
+		return "; only the configuration has changed, and its earlier contents cannot be restored, so fix it and apply it again", ""
 	}
 	switch to := revisionmeta.UndoTarget(b.ds, withLateOutcomes(b.history, b.statuses)); {
 	case to == nil:
 		return "", ""
-	case restoresNothing(to, b.history[len(b.history)-1]):
+	case leadsToCurrent(b.history, to):
 		return "; apply a corrected Secret", ""
 	case to.Name != b.history[len(b.history)-2].Name:
 		return "", fmt.Sprintf("%s --to-revision=%d", rolloutCommand(b.ds, "undo"), to.Revision)

@@ -17,7 +17,7 @@ import (
 
 const (
 	// Known is the highest level that this release supports.
-	Known = 12
+	Known = 13
 	// Previous is the level of the last release. No earlier release runs beside this one, see Hold.
 	Previous = 12
 	// Lowest is the lowest level at which a fleet runs. A fleet of the last release stays there until its own upgrade is finished. A host
@@ -31,8 +31,8 @@ const (
 // Features identifies the formats and features that one release has introduced. Its value is the level of that release.
 type Features uint
 
-// Level12 has the additions of 1.4.0, such as the canary for a Secret that is created again.
-const Level12 Features = 12
+// Level13 has the additions of this release, such as revisions that include every Secret.
+const Level13 Features = 13
 
 // EnabledAt reports whether a fleet at the given level may use the features.
 func (f Features) EnabledAt(fleetLevel uint) bool { return fleetLevel >= uint(f) }

@@ -47,8 +47,8 @@ func (w *Why) OmitWell() {
 
 // Rollout describes the rollout as a whole.
 type Rollout struct {
-	// State is Complete, Progressing, Blocked, Held, Paused, WaitingForDelete, NoHosts, WaitingForWindow, WaitingForReboot or RolledBack,
-	// from package reasons.
+	// State is Complete, Progressing, Blocked, Held, Paused, WaitingForDelete, NoHosts, WaitingForWindow, WaitingForReboot, Unavailable or
+	// RolledBack, from package reasons.
 	State   string `json:"state"`
 	Message string `json:"message"` // one sentence
 	// Command is a command that lets the rollout continue, if there is one.
@@ -58,9 +58,14 @@ type Rollout struct {
 	Desired      int32  `json:"desired"`
 	Updated      int32  `json:"updated"`
 	Available    int32  `json:"available"`
+	// Restored counts the pods of the restored revision after a rollback. They do not count as Updated.
+	Restored int32 `json:"restored,omitempty"`
 	// Files names the manifest files that made the last change, if files made it.
 	Files string `json:"files,omitempty"`
 }
+
+// RestoredPods returns Restored. The last release reports that number as Updated.
+func (r Rollout) RestoredPods() int32 { return max(r.Restored, r.Updated) }
 
 // Image is the digest that all hosts use for a tag.
 type Image struct {

@@ -1,7 +1,7 @@
 package revisionmeta
 
-// Change is a difference between the contents of two revisions. It has values, so it is only for users who may read ConfigMaps.
-type Change struct {
+// Difference is one difference between the contents of two revisions. It has values, so it is only for users who may read ConfigMaps.
+type Difference struct {
 	// ConfigMap is an entry of Contents. That of a Secret has only a Note.
 	ConfigMap string `json:"configMap"`
 	// Key is empty if Note is about the whole ConfigMap.
@@ -14,5 +14,5 @@ type Change struct {
 
 // ChangeList is the response of route.DaemonSetChanges.
 type ChangeList struct {
-	Changes []Change `json:"changes"`
+	Changes []Difference `json:"changes"`
 }

@@ -63,12 +63,12 @@ func ContentsOf(o metav1.Object) Contents {
 	return ParseContents(o.GetAnnotations()[AnnotationContents])
 }
 
-// ParseContents is the inverse of Contents.String.
+// ParseContents is the inverse of Contents.String. An erased content has its ID too.
 func ParseContents(text string) Contents {
 	c := Contents{}
 	for item := range strings.SplitSeq(text, ",") {
 		if name, id, ok := strings.Cut(item, "="); ok {
-			c[name] = id
+			c[name] = strings.TrimPrefix(id, ErasedPrefix)
 		}
 	}
 	return c
@@ -93,11 +93,10 @@ func (c Contents) Differing(other Contents) []string {
 
 // NotRestored explains which contents a return to a revision does not restore; "" if it restores all.
 func NotRestored(r *appsv1.ControllerRevision) string {
-	names := r.Annotations[AnnotationUnknown]
-	if names == "" {
+	entries := slices.Concat(UnknownOf(r), ErasedOf(r))
+	if len(entries) == 0 {
 		return ""
 	}
-	entries := strings.Split(names, ",")
 	why := "they were replaced before picket recorded the contents of this revision; the pods get later contents, so apply the ConfigMap"
 	if slices.ContainsFunc(entries, IsSecret) {
 		why = "picket keeps them only during an update; the pods get later contents, so apply those"

@@ -30,7 +30,7 @@ const (
 	OutcomeFailed    = "Failed"    // on some host, by the deadline or while it was watched
 	// OutcomeProvisional: the current revision was available on all hosts at a write that did not replace it. It can still fail late.
 	OutcomeProvisional = "Provisional"
-	outcomeUnproven    = "Unproven" // the revision of a protected DaemonSet was replaced before its last wave
+	OutcomeUnproven    = "Unproven" // the revision of a protected DaemonSet was replaced before its last wave
 )
 
 // IsFailedRevision reports whether an earlier revision of a DaemonSet is known to have failed.
@@ -41,26 +41,6 @@ func IsFailedRevision(ds *appsv1.DaemonSet, r *appsv1.ControllerRevision) bool {
 // WasAvailable reports whether a revision was available on all hosts when another one replaced it.
 func WasAvailable(r *appsv1.ControllerRevision) bool {
 	return r.Annotations[AnnotationOutcome] == OutcomeAvailable
-}
-
-// IsUnproven reports whether a revision was replaced before its last wave.
-func IsUnproven(r *appsv1.ControllerRevision) bool {
-	return r.Annotations[AnnotationOutcome] == outcomeUnproven
-}
-
-// SetUnproven sets the result of IsUnproven, unless the revision has another outcome.
-func SetUnproven(r *appsv1.ControllerRevision, unproven bool) {
-	switch {
-	case unproven && r.Annotations[AnnotationOutcome] == "":
-		metav1.SetMetaDataAnnotation(&r.ObjectMeta, AnnotationOutcome, outcomeUnproven)
-	case !unproven && IsUnproven(r):
-		delete(r.Annotations, AnnotationOutcome)
-	}
-}
-
-// MarkAvailable makes WasAvailable true.
-func MarkAvailable(r *appsv1.ControllerRevision) {
-	metav1.SetMetaDataAnnotation(&r.ObjectMeta, AnnotationOutcome, OutcomeAvailable)
 }
 
 // LastGood returns the newest earlier revision that was available on all hosts, else the newest that has not failed, if possible not an
@@ -79,7 +59,7 @@ func rankOf(r *appsv1.ControllerRevision) int {
 	switch r.Annotations[AnnotationOutcome] {
 	case OutcomeFailed:
 		return 0
-	case outcomeUnproven:
+	case OutcomeUnproven:
 		return 1
 	case OutcomeAvailable:
 		return 3

@@ -21,6 +21,14 @@ func FirstNumber(r *appsv1.ControllerRevision) (number int64, ok bool) {
 	return number, err == nil
 }
 
+// OriginalNumber returns the number with which a revision was created, whether or not it has been restored since.
+func OriginalNumber(r *appsv1.ControllerRevision) int64 {
+	if first, ok := FirstNumber(r); ok {
+		return first
+	}
+	return r.Revision
+}
+
 // DescribeRestored returns a text such as "the restored revision 1 (now numbered 3)".
 func DescribeRestored(r *appsv1.ControllerRevision) string {
 	if first, ok := FirstNumber(r); ok {

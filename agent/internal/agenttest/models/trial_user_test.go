@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/verdict"
 )
 
 // trialVersion is the part of the user's file that a container sees.
@@ -107,7 +108,7 @@ func (m *trialRun) watch() (s trialStatus) {
 	s.complete = progress == "RolloutComplete" && ds.Status.ObservedGeneration == ds.Generation
 	s.rolledBack, s.fails = progress == "RolledBack", report.RolloutError(ds) != nil
 	s.awaitsPods = progress == "WaitingForAvailability"
-	s.blockedBy, _ = report.BlockedReason(ds)
+	s.blockedBy = verdict.Of(ds).Reason
 	if s != m.lastStatus {
 		m.Logf("status %+v", s)
 		m.lastStatus = s

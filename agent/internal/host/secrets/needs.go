@@ -52,8 +52,10 @@ func (m *Manager) findNeeds() map[string]fleet.Need {
 			for _, ref := range m.refsOf(d) {
 				found[objects.Key(ref)] = fleet.NeedCurrent
 			}
-			for _, key := range configs.SnapshotKeys(name, d.SpecFor(m.Node.Current), configs.Current(d.Revisions)) {
-				found[key] = fleet.NeedCurrent
+			if current := d.History.Current().Object; current != nil {
+				for _, key := range configs.SnapshotKeys(name, d.SpecFor(m.Node.Current), current) {
+					found[key] = fleet.NeedCurrent
+				}
 			}
 		}
 	}
@@ -61,7 +63,7 @@ func (m *Manager) findNeeds() map[string]fleet.Need {
 		if h.Retired {
 			continue
 		}
-		for _, key := range configs.SnapshotKeys(pods.Owner(h.Pod), &h.Pod.Spec, objects.PodContents(m.Cache, h.Pod)) {
+		for _, key := range configs.SnapshotKeys(pods.Owner(h.Pod), &h.Pod.Spec, objects.PodRevision(m.Cache, h.Pod)) {
 			found[key] = fleet.NeedCurrent
 		}
 		for _, c := range h.Pod.Spec.EphemeralContainers {
@@ -105,7 +107,7 @@ func (m *Manager) keysToRestore(name types.NamespacedName, d *specs.Entry) []str
 		return nil
 	}
 	var keys []string
-	for entry, id := range revisionmeta.ContentsOf(good) {
+	for entry, id := range revisionmeta.PinnedOf(good) {
 		key := objects.Snapshot{DaemonSet: name, Entry: entry, ID: id}.Shared().Key()
 		if o, stored := m.Store.Get(key); stored && !o.Withheld {
 			keys = append(keys, key)

@@ -6,13 +6,16 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/revision"
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/window"
 )
 
@@ -31,18 +34,22 @@ type Entry struct {
 	StatusUnit      string            // the name of its statuses
 	Object          *appsv1.DaemonSet // metadata.generation is the stored version's, see objects.Body; package progress sets its status
 	Revisions       []*appsv1.ControllerRevision
-	ShownGeneration int64     // the generation that users see
-	ChangedAt       time.Time // when this host received the current version
+	History         revision.History // Object and Revisions, parsed
+	ShownGeneration int64            // the generation that users see
+	ChangedAt       time.Time        // when this host received the current version
 	Known           bool
-	Failures        objects.Failures // as stored, see Failure
-	dirty           bool             // the next round plans it
-	wakeUp          time.Time        // when it is planned at the latest; zero is never
-	confirmAt       time.Time        // see ScheduleConfirmation; zero if none is scheduled
-	failureShown    bool             // the published DaemonSet has a failure
-	sender          statusSender
-	variants        variants
-	tentative       tentative
-	window          window.Window
+	Failures        objects.Failures   // as stored, see Failure
+	Judgment        daemonset.Judgment // about the published DaemonSet
+	// Completed is the last revision that this host has seen on all hosts, and StoredCompletion the last that a door has recorded.
+	Completed, StoredCompletion objects.Completion
+	dirty                       bool      // the next round plans it
+	wakeUp                      time.Time // when it is planned at the latest; zero is never
+	confirmAt                   time.Time // see ScheduleConfirmation; zero if none is scheduled
+	failureShown                bool      // the published DaemonSet has a failure
+	sender                      statusSender
+	variants                    variants
+	tentative                   tentative
+	window                      window.Window
 
 	// Written by package rollout:
 	Memory         state.Memory
@@ -60,6 +67,7 @@ type Entry struct {
 	heldSince      time.Time         // since when this host sees that an anomaly holds the wave; zero if none does
 	StageDoneSince time.Time         // since when the current stage is complete; zero if it is not
 	MostFailSince  time.Time         // since when most pods fail after a rollback; zero if they do not
+	CompletionDue  time.Time         // when this door stores Completed; zero if it need not
 	NoRollback     string            // the last reported reason against a rollback
 	PlanPace       core.Pace         // see PlanSoon
 
@@ -73,10 +81,12 @@ type Entry struct {
 	Classes      Classes // of the other hosts' statuses
 	Peers        PeerCache
 	Awaited      map[string]Awaited // by host
-	Doubts       Doubts
-	StatusStale  bool // a host's status has changed since Object.Status was computed
-	// ConfigRewritten is set if a ConfigMap or Secret has changed since the current revision, without making another one.
-	ConfigRewritten bool
+	Tally        daemonset.Tally    // belongs to Object.Status
+	// Update is that of History, unless the statuses show an update that no door has recorded.
+	Update revisionmeta.Update
+	// Certificate is set if it expires soon, and its replacement waits or was rolled back.
+	Certificate configs.OutdatedCertificate
+	StatusStale bool // a host's status has changed since Object.Status was computed
 
 	// Written by package jobs, which also takes the place of package rollout for a Job:
 	Job *Job // nil for a DaemonSet, and after a deletion
@@ -90,19 +100,24 @@ type Entry struct {
 	Tags      Tags
 }
 
-// SetObject records a new version of the DaemonSet. generation is the generation that users see.
-func (d *Entry) SetObject(object *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision, generation int64, now time.Time) {
+// SetObject records a new version of the DaemonSet, which was decoded from a body.
+func (d *Entry) SetObject(object *appsv1.DaemonSet, b objects.Body, now time.Time) {
 	if d.Object != nil {
 		object.Status = d.Object.Status
 	}
-	d.Object, d.Revisions, d.ShownGeneration, d.ChangedAt, d.Known = object, revisions, generation, now, true
+	if d.Object == nil || d.Object.UID != object.UID { // a new DaemonSet repeats the numbers of revisions and generations
+		d.Completed, d.Tally = objects.Completion{}, daemonset.Tally{}
+	}
+	d.Object, d.Revisions, d.ShownGeneration, d.ChangedAt, d.Known = object, b.Revisions, int64(b.Since), now, true
+	d.History = b.History(object)
+	d.Update = d.History.Update
 	d.window = window.Of(object.Annotations)
 	d.dirty, d.ViewStale, d.ClassesStale, d.ContentsMissingReported, d.variants = true, true, true, false, variants{}
 }
 
 // SetDeleted records that the DaemonSet was deleted.
 func (d *Entry) SetDeleted() {
-	d.window = window.Window{}
+	d.window, d.History, d.Judgment = window.Window{}, revision.History{}, daemonset.Judgment{}
 	d.Object, d.Revisions, d.Job, d.Known, d.dirty, d.ClassesStale = nil, nil, nil, true, true, true
 }
 

@@ -12,9 +12,8 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
-	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // This file decides for how long users see a stored failure.
@@ -60,7 +59,7 @@ func (m *Manager) publishFailure(d *Entry, shown *appsv1.DaemonSet) {
 		return
 	}
 	message := f.String()
-	if d.isReturn() {
+	if d.Update.Kind == revisionmeta.Return {
 		message += "; " + failure.ReturnMessage
 	} else if f.State == reasons.Retrying {
 		message += ". It was applied again, and no canary has passed yet"
@@ -73,12 +72,16 @@ func (m *Manager) publishFailure(d *Entry, shown *appsv1.DaemonSet) {
 // Failure returns the failure that has been neither corrected nor accepted; nil if there is none.
 func (d *Entry) Failure() *failure.Failure {
 	f, found := d.Failures.Of(cmp.Or(d.Object.Annotations[revisionmeta.AnnotationFailed], CurrentRevision(d.Revisions)))
-	switch {
-	case !found:
+	if !found {
 		return nil
+	}
+
+	hasFailedAgain := f.Again && f.Revision == d.Revisions[len(d.Revisions)-1].Revision
+	isOfThisAttempt := hasFailedAgain || !d.IsRetry()
+	switch {
 	case revisionmeta.HasFailed(d.Object):
 		f.State = reasons.RolledBack
-	case ((f.Again && f.Revision == d.Revisions[len(d.Revisions)-1].Revision) || !d.IsRetry()) && statusof.IsHalted(d.Object.Status):
+	case isOfThisAttempt && d.Judgment.Current.State == verdict.Halted:
 		f.State = reasons.Halted
 	case d.IsRetry() && !d.HasRetryPassed():
 		f.State = reasons.Retrying
@@ -90,11 +93,6 @@ func (d *Entry) Failure() *failure.Failure {
 
 // BothFail returns the reason of failure.ConditionBothFail; "" if the DaemonSet lacks that condition.
 func (d *Entry) BothFail() string { return failure.BothFail(d.Object.Status) }
-
-// isReturn reports whether a door has made the current revision current again after its rollback.
-func (d *Entry) isReturn() bool {
-	return protect.HasReturned(d.Object.Annotations) && daemonset.RolledBackFrom(d.Object, d.Revisions) == ""
-}
 
 // IsRetry reports whether the current revision has failed in an earlier attempt, and has not run on all hosts since then.
 func (d *Entry) IsRetry() bool {
@@ -109,7 +107,7 @@ func (d *Entry) IsRetry() bool {
 // HasRetryPassed reports whether the first wave of a retry has ended, or the whole update. A door then removes the failure.
 func (d *Entry) HasRetryPassed() bool {
 	observed := d.Object.Status.ObservedGeneration >= d.Object.Generation // otherwise the status and the stage may be of the rollback
-	passed := d.Common.Stage.HasEnded(1) || statusof.DaemonSet(d.Object.Status, daemonset.ConditionProgressing).Reason == reasons.RolloutComplete
+	passed := d.Common.Stage.HasEnded(1) || d.Judgment.Current.IsComplete()
 	return observed && passed && d.IsRetry()
 }
 

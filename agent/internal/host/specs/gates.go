@@ -35,23 +35,8 @@ func (d *Entry) Window(now time.Time) window.State {
 	if protect.PlacementOf(d.Object.Annotations).New {
 		s = window.State{Message: "the maintenance window does not apply to a new DaemonSet"}
 	}
-	s.Update, s.Undone = update, d.undoneRevisions()
+	s.Update, s.Undone = update, d.History.Undone()
 	return s
-}
-
-// undoneRevisions returns the revisions from which the current revision is a step back: all of them if it has run on all hosts before.
-// Otherwise they are those that were created after it, unless their outcome is better than its own.
-func (d *Entry) undoneRevisions() (undone []string) {
-	earlier, ran := daemonset.Earlier(d.Object, d.Revisions)
-	failed := daemonset.RolledBackFrom(d.Object, d.Revisions)
-	for i, hash := range earlier {
-		from, to := d.Revisions[i], d.Revisions[len(earlier)]
-		riskier := revisionmeta.IsFailedRevision(d.Object, to) || (revisionmeta.WasAvailable(from) && !revisionmeta.WasAvailable(to))
-		if ran || hash == failed || (from.CreationTimestamp.After(to.CreationTimestamp.Time) && !riskier) {
-			undone = append(undone, hash)
-		}
-	}
-	return undone
 }
 
 // FollowWindow schedules a plan for when the window may have opened or closed.
@@ -86,57 +71,20 @@ func (d *Entry) HasProtectedCanary() bool {
 	if d.Object == nil || d.Common.Stage.OpenWave() != 1 {
 		return false
 	}
-	return protect.IsOn(d.Object.Annotations) && !d.SkipsCanary()
-}
-
-// SkipsCanary reports whether a protected DaemonSet is unchanged since its creation without being new, as after replace --force. All hosts get
-// its pods at once, so clients wait for no verdict, even if the terminating pods of its predecessor have opened the first wave.
-func (d *Entry) SkipsCanary() bool {
-	hasFirstRevision := len(d.Revisions) == 1 && d.Revisions[0].Revision == 1
-	isUnchanged := hasFirstRevision && !d.ConfigRewritten
-	return isUnchanged && protect.IsOn(d.Object.Annotations) && !protect.PlacementOf(d.Object.Annotations).New
+	return daemonset.HasCanary(d.Object, d.Update)
 }
 
 // CheckedWave returns the open wave if it must pass the check, or 0. A rollback is checked only if it brings pods a new Secret.
 func (d *Entry) CheckedWave() uint {
 	wave := d.Common.Stage.OpenWave()
-	if d.CheckQuery() == "" || wave == 0 || int(wave) > len(d.Waves) || d.isRollingBack() {
+	onlyRestores := d.Update.Kind == revisionmeta.Rollback && !d.Update.ReplacesContents()
+	if d.CheckQuery() == "" || wave == 0 || int(wave) > len(d.Waves) || onlyRestores {
 		return 0
 	}
 	if w := d.Waves[wave-1]; !w.Hold && w.Soak == 0 {
 		return 0
 	}
 	return wave
-}
-
-// isRollingBack reports whether the update is an automatic rollback, and not a later change of a Secret, which keeps the revision. Nor
-// does a rollback count that brings the successor of a withdrawn Secret to further pods.
-func (d *Entry) isRollingBack() bool {
-	failed := daemonset.RolledBackFrom(d.Object, d.Revisions)
-	if failed == "" {
-		return false
-	}
-	remains, newSecret, spreads := false, false, false
-	note := func(s daemonset.Status) {
-		if s.Placed {
-			remains = remains || (s.HasPod && s.Revision == failed)
-			newSecret = newSecret || (s.OnlyConfig && !s.Updated)
-			spreads = spreads || (s.HasPod && d.awaitsSuccessor(s.Revision))
-		}
-	}
-	note(d.OwnStatus)
-	for _, peer := range d.Peers.ByHost {
-		if !peer.Failed {
-			note(peer.Status)
-		}
-	}
-	return !spreads && (remains || !newSecret)
-}
-
-// awaitsSuccessor reports whether a revision is an earlier one with withdrawn Secrets.
-func (d *Entry) awaitsSuccessor(revision string) bool {
-	r, err := RevisionNamed(d.Revisions[:len(d.Revisions)-1], revision)
-	return err == nil && len(revisionmeta.WithdrawnSecrets(r)) > 0
 }
 
 // LastCheck returns this host's last round for the open wave; nil if the wave has no check.

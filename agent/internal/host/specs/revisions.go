@@ -5,14 +5,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/internal/model/objects"
-	"github.com/picketd/picket/cluster"
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/text/oneline"
@@ -29,25 +26,15 @@ func RevisionNamed(list []*appsv1.ControllerRevision, hash string) (*appsv1.Cont
 }
 
 // PublishRevisions publishes a DaemonSet's history. The change causes also name the changed keys of ConfigMaps, and the causes of failures.
-func (m *Manager) PublishRevisions(d *Entry) { m.publishRevisions(d, d.Revisions) }
-
-// PublishCurrentRevision publishes the only revision whose change cause depends on the present ConfigMaps and Secrets.
-func (m *Manager) PublishCurrentRevision(d *Entry) {
-	m.publishRevisions(d, d.Revisions[max(0, len(d.Revisions)-1):])
-}
-
-func (m *Manager) publishRevisions(d *Entry, newest []*appsv1.ControllerRevision) {
+func (m *Manager) PublishRevisions(d *Entry) {
 	if d.Job != nil {
 		return
 	}
 	const cause = "kubernetes.io/change-cause"
-	for i, r := range newest {
+	for i, r := range d.Revisions {
 		causes := []string{r.Annotations[cause], r.Annotations[revisionmeta.AnnotationChanges]}
-		if i == len(newest)-1 && daemonset.RestartsOnConfig(d.Object) {
-			causes = append(causes, m.LastRestart(d))
-		}
 		causes = append(causes, d.describeFailed(r))
-		if i == len(newest)-1 && d.isReturn() {
+		if i == len(d.Revisions)-1 && d.Update.Kind == revisionmeta.Return {
 			causes = append(causes, failure.ReturnMessage)
 		}
 		shown := *r
@@ -57,34 +44,6 @@ func (m *Manager) publishRevisions(d *Entry, newest []*appsv1.ControllerRevision
 		}
 		m.Cache.Set(objects.ResourceRevisions, &shown)
 	}
-}
-
-// LastRestart describes the LastRewrite; "" if there is none.
-func (m *Manager) LastRestart(d *Entry) string {
-	last, found := m.LastRewrite(d)
-	if !found {
-		return ""
-	}
-	return fmt.Sprintf("%s changed at %s", last.Key, last.Time.UTC().Format(time.RFC3339))
-}
-
-// LastRewrite returns the Secret or ConfigMap without a snapshot that has changed last, since the current revision was created.
-func (m *Manager) LastRewrite(d *Entry) (last cluster.Object, found bool) {
-	if len(d.Revisions) == 0 {
-		return last, false
-	}
-	r, refs := d.Revisions[len(d.Revisions)-1], d.ConfigRefs()
-	contents := revisionmeta.ContentsOf(r)
-	for _, ref := range refs {
-		if _, listed := contents[revisionmeta.EntryOf(ref.Kind, ref.Name)]; listed {
-			continue
-		}
-		o, ok := m.Store.Get(objects.Key(ref))
-		if changed := o.Version.Generation > o.Birth; ok && changed && o.Time.After(r.CreationTimestamp.Time) && o.Time.After(last.Time) {
-			last = o
-		}
-	}
-	return last, last.Key != ""
 }
 
 // HasRevision reports whether the list has a revision of that name.

@@ -9,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/manifest"
@@ -20,26 +19,14 @@ import (
 type Manager struct {
 	*core.Env
 
-	// completeStatus lets other managers add to the status of a DaemonSet.
-	completeStatus func(ds *appsv1.DaemonSet, revision string)
-	Entries        map[types.NamespacedName]*Entry
+	// imagesCondition returns the condition about the images of a DaemonSet's revision; zero if it has none.
+	imagesCondition func(ds *appsv1.DaemonSet, revision string) appsv1.DaemonSetCondition
+	Entries         map[types.NamespacedName]*Entry
 }
 
 // New returns a Manager.
-func New(env *core.Env, completeStatus func(ds *appsv1.DaemonSet, revision string)) *Manager {
-	return &Manager{Env: env, completeStatus: completeStatus, Entries: map[types.NamespacedName]*Entry{}}
-}
-
-// PublishDaemonSet puts the DaemonSet with its status into the cache. It shows the generation of the spec, which a change of labels does
-// not increment.
-func (m *Manager) PublishDaemonSet(d *Entry) {
-	shown := d.Object.DeepCopy()
-	shown.Generation, shown.Status.ObservedGeneration = d.ShownGeneration, min(d.ShownGeneration, d.Object.Status.ObservedGeneration)
-	configs.AddCondition(shown, d.Revisions, metav1.NewTime(d.ChangedAt).Rfc3339Copy())
-	d.addVerdict(shown)
-	m.publishFailure(d, shown)
-	m.completeStatus(shown, CurrentRevision(d.Revisions))
-	m.Cache.Set(objects.Resources[manifest.KindDaemonSet], shown)
+func New(env *core.Env, imagesCondition func(ds *appsv1.DaemonSet, revision string) appsv1.DaemonSetCondition) *Manager {
+	return &Manager{Env: env, imagesCondition: imagesCondition, Entries: map[types.NamespacedName]*Entry{}}
 }
 
 // EntryOf returns the entry for a name, and creates it if there is none.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/revision"
 )
 
 const (
@@ -15,7 +16,7 @@ const (
 
 // tentative is the wait for the current revision.
 type tentative struct {
-	revision     *objects.Tentative
+	revision     *revision.Tentative
 	since, until time.Time
 }
 
@@ -36,7 +37,7 @@ func (d *Entry) AwaitRest(b objects.Body, now time.Time) {
 func (d *Entry) TentativeUntil() time.Time { return d.tentative.until }
 
 // Tentative returns the mark of the current revision while this host waits, and nil otherwise.
-func (d *Entry) Tentative(now time.Time) *objects.Tentative {
+func (d *Entry) Tentative(now time.Time) *revision.Tentative {
 	if now.Before(d.tentative.until) {
 		return d.tentative.revision
 	}

@@ -99,13 +99,13 @@ func (d *Entry) templateOf(revision string) (template *corev1.PodTemplateSpec) {
 // ConfigOf returns the value that daemonset.AnnotationConfig has on a pod with the current ConfigMaps and Secrets. It covers only the
 // objects of that pod, which may have an override or an earlier revision.
 func (m *Manager) ConfigOf(p *corev1.Pod) string {
-	return m.ConfigHash(manifest.PodConfigRefs(p.Namespace, &p.Spec), objects.PodContents(m.Cache, p))
+	return m.ConfigHash(manifest.PodConfigRefs(p.Namespace, &p.Spec), revisionmeta.ContentsOf(objects.PodRevision(m.Cache, p)))
 }
 
 // InitialConfigOf is ConfigOf for a pod that lacks the annotation. It returns "" while the pod waits for a required ConfigMap or Secret: the
 // pod will start with that object, so its arrival must not begin an update.
 func (m *Manager) InitialConfigOf(p *corev1.Pod) string {
-	contents := objects.PodContents(m.Cache, p)
+	contents := revisionmeta.ContentsOf(objects.PodRevision(m.Cache, p))
 	for _, ref := range manifest.NeededConfigs(&appsv1.DaemonSet{ObjectMeta: p.ObjectMeta, Spec: appsv1.DaemonSetSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}}}) {
 		provided := (ref.Kind == manifest.KindConfigMap && ref.Name == podspec.RootCAConfigMap) ||
 			contents[revisionmeta.EntryOf(ref.Kind, ref.Name)] != revisionmeta.Absent

@@ -85,27 +85,6 @@ func (s revisionImages) Condition() appsv1.DaemonSetCondition {
 	return c
 }
 
-// addTo adds the condition to the status that users see; changed is when the images were stored. Pods that run a fallback do not count as
-// updated, so that `kubectl rollout status` does not report success for an image that may be outdated.
-func (s revisionImages) addTo(status *appsv1.DaemonSetStatus, changed time.Time) {
-	c := s.Condition()
-	if c.Reason == "" {
-		return
-	}
-	if c.Reason == reasons.FallbackImage && status.DesiredNumberScheduled > 0 {
-		status.UpdatedNumberScheduled = 0
-		for n := range status.Conditions {
-			if p := &status.Conditions[n]; p.Type == daemonset.ConditionProgressing && p.Reason == reasons.RolloutComplete {
-				p.Reason, p.Message = reasons.WaitingForRegistry, waitsForRegistry
-			}
-		}
-	}
-	c.LastTransitionTime = metav1.NewTime(changed.Truncate(time.Second))
-	status.Conditions = append(status.Conditions, c)
-}
-
-const waitsForRegistry = "the pods run a fallback image; they count as updated when the registry confirms that image"
-
 // Explain adds the images to the result of `picket why`.
 func (s revisionImages) Explain(why *whyinfo.Why, statuses []daemonset.Status) {
 	s.addFindings(why, statuses)
@@ -119,19 +98,15 @@ func (s revisionImages) Explain(why *whyinfo.Why, statuses []daemonset.Status) {
 		}
 		why.Images = append(why.Images, image)
 	}
-	if r := &why.Rollout; s.Condition().Reason == reasons.FallbackImage && r.Desired > 0 {
-		r.Updated = 0
-		if r.State == reasons.Complete {
-			r.State, r.Message = reasons.Blocked, "blocked: "+waitsForRegistry
-		}
-	}
 }
 
-// AddCondition adds the condition about the images of a revision to the status of a DaemonSet.
-func (m *Manager) AddCondition(ds *appsv1.DaemonSet, revision string) {
+// ConditionOf returns the condition about the images of a revision; zero if there is none.
+func (m *Manager) ConditionOf(ds *appsv1.DaemonSet, revision string) appsv1.DaemonSetCondition {
 	name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
 	stored, _ := m.Store.Get(objects.ImagesKey(name))
-	ImagesOfRevision(m.Digests.Get(name), revision).addTo(&ds.Status, stored.Time)
+	c := ImagesOfRevision(m.Digests.Get(name), revision).Condition()
+	c.LastTransitionTime = metav1.NewTime(stored.Time.Truncate(time.Second))
+	return c
 }
 
 // addFindings adds finding.Annotation if a registry does not have an image.

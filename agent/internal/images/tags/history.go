@@ -22,7 +22,9 @@ type imageHistory struct {
 	template   *corev1.PodTemplateSpec      // of the current revision; nil if there is none
 	generation int64
 	statuses   []daemonset.Status
-	users      map[string][]int // specs.Tags.Overrides of the current revision; nil without overrides
+	// onlyRestarts: the update brings no other image.
+	onlyRestarts bool
+	users        map[string][]int // specs.Tags.Overrides of the current revision; nil without overrides
 }
 
 // NewImageHistory reads the history of a DaemonSet. d is nil for a DaemonSet that does not exist yet. A Job has no history.
@@ -36,6 +38,7 @@ func NewImageHistory(m *Manager, images objects.Images, d *specs.Entry) imageHis
 	if d != nil && d.Object != nil && d.Job == nil {
 		h.revisions, h.generation, h.statuses = d.Revisions, d.Object.Generation, m.progress.StatusesOf(d)
 		h.template = &d.Object.Spec.Template
+		h.onlyRestarts = d.Update.Kind == revisionmeta.Restart
 		if d.HasOverrides() {
 			h.users = currentTags(d).Overrides
 		}
@@ -117,9 +120,9 @@ func (h imageHistory) CannotPull() bool {
 
 // failsUpdate reports whether the new pod of an update does not start, or crashes. A pod that crashes after its update does not count: its
 // image has run.
-func failsUpdate(s daemonset.Status) bool {
+func (h imageHistory) failsUpdate(s daemonset.Status) bool {
 	hasNewPod := s.Placed && s.HasPod && s.Updated
-	if !hasNewPod || s.Ready || s.OnlyConfig {
+	if !hasNewPod || s.Ready || h.onlyRestarts {
 		return false
 	}
 	crashes := s.Restarts > 0 || s.Code == daemonset.CodeRunContainerError || s.Code == daemonset.CodeStartError
@@ -130,7 +133,7 @@ func failsUpdate(s daemonset.Status) bool {
 func (h imageHistory) untriedDigests() map[string]string {
 	worked := map[string]bool{} // by revision
 	for _, s := range h.statuses {
-		worked[s.Revision] = worked[s.Revision] || works(s)
+		worked[s.Revision] = worked[s.Revision] || h.works(s)
 	}
 	for n, r := range h.revisions {
 		if _, ran := daemonset.Earlier(&appsv1.DaemonSet{}, h.revisions[:n+1]); ran {
@@ -150,9 +153,9 @@ func (h imageHistory) untriedDigests() map[string]string {
 	return untried
 }
 
-func works(s daemonset.Status) bool {
+func (h imageHistory) works(s daemonset.Status) bool {
 	runs := s.HasPod && s.Phase == corev1.PodRunning
-	return s.Placed && runs && !failsUpdate(s)
+	return s.Placed && runs && !h.failsUpdate(s)
 }
 
 // awaitedTags returns the tags that only overrides without a working pod use, as long as the revision does not work on all hosts.
@@ -165,7 +168,7 @@ func (h imageHistory) awaitedTags(current string) map[string]bool {
 	}
 	working, complete := map[int]bool{}, true
 	for _, s := range h.statuses {
-		if s.Revision == current && works(s) {
+		if s.Revision == current && h.works(s) {
 			working[int(s.Override)] = true
 		} else if s.Placed {
 			complete = false
@@ -180,7 +183,7 @@ func (h imageHistory) awaitedTags(current string) map[string]bool {
 
 // unusableDigests returns the digests of the current revision that hosts have failed to pull or to start, and that have worked on none.
 func (h imageHistory) unusableDigests() (digests []string) {
-	if h.CannotPull() || slices.ContainsFunc(h.statuses, failsUpdate) {
+	if h.CannotPull() || slices.ContainsFunc(h.statuses, h.failsUpdate) {
 		for _, digest := range h.untriedDigests() {
 			digests = append(digests, digest)
 		}

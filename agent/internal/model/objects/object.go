@@ -16,6 +16,8 @@ import (
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
+	"github.com/picketd/picket/internal/revision"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // Body is an object's content in the replicated store. Package cluster does not interpret it.
@@ -31,15 +33,14 @@ type Body struct {
 	// Scope has the hosts of a Job, as the door that created the Job saw them.
 	Scope job.Scope `json:"scope,omitzero"`
 	// Tentative is set if this version of a DaemonSet has a new revision that the client's next write may complete.
-	Tentative *Tentative `json:"tentative,omitempty"`
+	Tentative *revision.Tentative `json:"tentative,omitempty"`
+	// Update is the latest update of a DaemonSet. See revision.UpdateOf for a body without it.
+	Update *revisionmeta.Update `json:"update,omitempty"`
 }
 
-// Tentative marks a revision that may have the ConfigMap of a change without its template, or the reverse.
-type Tentative struct {
-	// FormerNumber is the revision's number before it became current; 0 for a new revision.
-	FormerNumber int64 `json:"formerNumber,omitempty"`
-	// WasAvailable is set if the revision has lost its outcome because it is on trial again.
-	WasAvailable bool `json:"wasAvailable,omitempty"`
+// History returns the revisions of the DaemonSet that was decoded from the body.
+func (b Body) History(ds *appsv1.DaemonSet) revision.History {
+	return revision.Parse(ds, b.Revisions, b.Update)
 }
 
 // Key returns the store's key of an object.

@@ -7,18 +7,17 @@ import (
 
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/internal/manifest"
-	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
-// PodContents returns the contents that a pod reads: those of its revision or, if this host no longer has that revision, those with which the
-// pod was created. It is safe for concurrent use.
-func PodContents(cache *cache.Cache, p *corev1.Pod) revisionmeta.Contents {
+// PodRevision returns the object that lists the contents which a pod reads: its revision or, if this host no longer has that revision, the
+// pod itself. It is safe for concurrent use.
+func PodRevision(cache *cache.Cache, p *corev1.Pod) metav1.Object {
 	owner := metav1.GetControllerOfNoCopy(p)
 	if owner == nil || owner.Kind != manifest.KindDaemonSet {
-		return nil
+		return &metav1.ObjectMeta{}
 	}
 	if r, ok := cache.Get(ResourceRevisions, p.Namespace, owner.Name+"-"+p.Labels[appsv1.ControllerRevisionHashLabelKey]); ok {
-		return revisionmeta.ContentsOf(r)
+		return r
 	}
-	return revisionmeta.ContentsOf(p)
+	return p
 }

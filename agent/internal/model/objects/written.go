@@ -52,6 +52,9 @@ func (c Written) Read(o cluster.Object) (manifest.Object, Body, error) {
 	if t := d.body.Tentative; t != nil {
 		d.body.Tentative = new(*t)
 	}
+	if u := d.body.Update; u != nil {
+		d.body.Update = new(*u)
+	}
 	return d.asVersion(o)
 }
 

@@ -159,6 +159,8 @@ func (m *Manager) finalVerdict(d *specs.Entry, w cluster.Write) history.Verdict 
 	switch {
 	case w.Author == restored.ByRollback && hasFailed:
 		v.Outcome = history.RolledBack
+	case v.Outcome == history.Progressing && d.HasCompleted():
+		v.Outcome = history.Complete
 	case v.Outcome == history.Progressing:
 		v.Outcome = history.Superseded
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/history"
-	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
@@ -70,25 +70,20 @@ func failureOf(d *specs.Entry) (failure.Failure, bool) {
 
 // verdictOf returns the result of the current revision so far. A revision that has recovered keeps the cause of its failure.
 func (m *Manager) verdictOf(d *specs.Entry) history.Verdict {
-	s, v := d.Object.Status, history.Verdict{Revision: revisionOf(d.Object, d.Revisions[len(d.Revisions)-1])}
-	isObserved := s.ObservedGeneration >= d.ShownGeneration
-	switch blocked := statusof.DaemonSet(s, daemonset.ConditionBlocked); {
-	case isObserved && blocked.Reason == reasons.AnomalyHeld:
-		v.Outcome, v.Cause = history.Held, cmp.Or(anomalyOf(d.Object.Name, m.StatusesOf(d)), blocked.Message)
-	case isObserved && statusof.IsHalted(s):
-		v.Outcome = history.Halted
-	case isObserved && slices.Contains([]string{reasons.WillCatchUp, reasons.LostAfterUpdate}, d.Doubts.Away.Reason):
-		v.Outcome = history.Complete
-	case !isObserved, d.AwaitsVerdict(), s.UpdatedNumberScheduled < s.DesiredNumberScheduled:
-		v.Outcome = history.Progressing
-	case s.DesiredNumberScheduled > 0 && 2*s.NumberAvailable <= s.DesiredNumberScheduled:
-		v.Outcome, v.Cause = history.Unavailable, fmt.Sprintf("%d of %d pods available", s.NumberAvailable, s.DesiredNumberScheduled)
-		if d.Doubts.Away.Reason == reasons.MostHostsAway { // the revision need not be the cause
-			v.Cause += ": " + d.Doubts.Away.Message
+	s, current := d.Object.Status, d.Judgment.Current
+	v := history.Verdict{Revision: revisionOf(d.Object, d.Revisions[len(d.Revisions)-1])}
+	v.Outcome = current.Outcome()
+	switch v.Outcome {
+	case history.Held:
+		v.Cause = cmp.Or(anomalyOf(d.Object.Name, m.StatusesOf(d)), statusof.DaemonSet(s, daemonset.ConditionBlocked).Message)
+	case history.Unavailable:
+		v.Cause = fmt.Sprintf("%d of %d pods available", s.NumberAvailable, s.DesiredNumberScheduled)
+		if current.State == verdict.OutOfReach { // the revision need not be the cause
+			v.Cause += ": " + d.Judgment.Away.Message
 		}
-	default:
-		v.Outcome = history.Complete
 	}
+
+	isObserved := s.ObservedGeneration >= d.ShownGeneration
 	if f, ok := failureOf(d); ok {
 		v.Cause = f.String()
 	} else if isObserved && (v.Outcome == history.Progressing || v.Outcome == history.Unavailable) {

@@ -13,9 +13,11 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/level12"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/network/podranges"
@@ -24,6 +26,7 @@ import (
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/revision"
 	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
@@ -54,10 +57,28 @@ func (m *Manager) CreateBackup(ctx context.Context, stored []cluster.Object) (ba
 		}
 		file.Objects = append(file.Objects, saved)
 	}
-	if err := m.Do(ctx, func() error { file.Problems = m.backupProblems(withheld); return nil }); err != nil {
+	err := m.Do(ctx, func() error {
+		file.Problems = m.backupProblems(withheld)
+		for i := range file.Objects {
+			file.Objects[i].Unfinished = m.isUnfinished(file.Objects[i])
+		}
+		return nil
+	})
+	if err != nil {
 		return backup.File{}, err
 	}
 	return file, nil
+}
+
+// isUnfinished reports whether an object is a DaemonSet whose current revision has yet to pass.
+func (m *Manager) isUnfinished(o backup.Object) bool {
+	ref, _ := objects.RefOf(o.Key) // other keys have no kind
+	d := m.specs.Entries[types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}]
+	if ref.Kind != manifest.KindDaemonSet || d == nil || d.Object == nil {
+		return false
+	}
+	isLaterVersion := uint64(d.Object.Generation) != o.Generation
+	return isLaterVersion || !m.hasPassed(d)
 }
 
 func (m *Manager) backupProblems(withheld []cluster.Object) (problems []string) {
@@ -169,7 +190,9 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options, after []cl
 		o.Birth, o.Generation = birth, max(birth, o.Generation+1)
 	}
 	if ds, ok := object.(*appsv1.DaemonSet); ok {
-		m.transaction(after).DropMissingSecrets(ds, b.Revisions)
+		if err := m.restoreHistory(&b, ds, o, after); err != nil {
+			return w, "", err
+		}
 	}
 	for _, r := range b.Revisions {
 		for i := range r.OwnerReferences { // kubectl rollout history shows only revisions of the present object
@@ -181,6 +204,19 @@ func (m *Manager) restoreOne(o backup.Object, options backup.Options, after []cl
 	}
 	w, err = restoreMissing(previous, o, b)
 	return w, backup.Restored, err
+}
+
+// restoreHistory converts the revisions in the body of a backup for this fleet.
+func (m *Manager) restoreHistory(b *objects.Body, ds *appsv1.DaemonSet, o backup.Object, after []cluster.Write) error {
+	request := revision.Request{Intent: revision.Restore, DaemonSet: ds, UID: ds.UID}
+	facts := revision.Facts{Now: m.Now(), Objects: m.transaction(after).For(ds), Progress: revision.Progress{HasCompleted: !o.Unfinished}}
+	next, err := revision.Next(b.History(ds), request, facts)
+	if err != nil {
+		return err
+	}
+	b.Revisions, b.Update = next.Objects(), &next.Update
+	level12.Encode(m.Fleet.Level(), b.Revisions)
+	return nil
 }
 
 // checkBackupEntry checks the kind and the version of an object in a backup. release is that of this picketd.
@@ -203,6 +239,9 @@ func restoreMissing(previous cluster.Object, o backup.Object, b objects.Body) (c
 	err := json.Unmarshal(o.Body, &all)
 	if err == nil && len(b.Revisions) > 0 {
 		all["revisions"], err = json.Marshal(b.Revisions)
+	}
+	if err == nil && b.Update != nil {
+		all["update"], err = json.Marshal(b.Update)
 	}
 	if err != nil {
 		return cluster.Write{}, err
@@ -243,11 +282,15 @@ func (m *Manager) restoreOver(
 	case len(unknown) > 0:
 		return w, "", fmt.Errorf("picketd %s does not support its fields %s: restore it on a host with a newer release", m.Fleet.Settings.Version, strings.Join(unknown, ", "))
 	}
-	outcome, author := backup.Replaced, options.Author
-	if equal {
-		outcome, author, object = backup.HistoryRestored, previous.Author, current
+	c := change{author: options.Author, object: object, after: after}
+	if ds, ok := object.(*appsv1.DaemonSet); ok {
+		c.earlier = b.History(ds)
 	}
-	w, err = m.prepare(change{author: author, object: object, after: after, earlier: b.Revisions})
+	outcome := backup.Replaced
+	if equal {
+		outcome, c.author, c.object = backup.HistoryRestored, previous.Author, current
+	}
+	w, err = m.prepare(c)
 	if err != nil {
 		return w, "", err
 	}
@@ -279,18 +322,6 @@ func lacksPast(known, past []objects.Content) bool {
 func lacksRevisions(now []*appsv1.ControllerRevision, body []byte) bool {
 	var next objects.Body
 	return json.Unmarshal(body, &next) == nil && slices.ContainsFunc(next.Revisions, func(r *appsv1.ControllerRevision) bool { return !specs.HasRevision(now, r.Name) })
-}
-
-// withEarlier prepends the revisions that a DaemonSet lacks, and renumbers its own revisions where necessary.
-func withEarlier(own, earlier []*appsv1.ControllerRevision) []*appsv1.ControllerRevision {
-	all := slices.DeleteFunc(slices.Clone(earlier), func(r *appsv1.ControllerRevision) bool { return specs.HasRevision(own, r.Name) })
-	for _, r := range own {
-		if len(all) > 0 {
-			r.Revision = max(r.Revision, all[len(all)-1].Revision+1)
-		}
-		all = append(all, r)
-	}
-	return all
 }
 
 func contentsIn(list [][]byte) []objects.Content {

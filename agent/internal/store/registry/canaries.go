@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
-	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/nodes"
-	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/trial"
@@ -230,26 +228,17 @@ func (m *Manager) needsOtherCanaries(d *specs.Entry, canaries []string) bool {
 	if stage := d.Common.Stage; protect.CanaryCount(d.Object.Annotations) == 0 || !d.Stage.Untried || stage.OpenWave() != 1 || stage.Failed {
 		return false
 	}
-	secretChanged := m.lastSecretChange(d)
 	for _, s := range m.progress.StatusesOf(d) {
 		if !slices.Contains(canaries, s.Node) {
 			continue
 		}
 		node := m.cachedNode(s.Node)
-		began := s.Updating || (s.Revision == specs.CurrentRevision(d.Revisions) && s.Created.After(secretChanged))
+		hasRevision := s.Revision == specs.CurrentRevision(d.Revisions)
+		hasNewPod := hasRevision && (d.Update.Kind != revisionmeta.Restart || s.Tag == d.Common.Version().Tag)
+		began := s.Updating || hasNewPod
 		if node != nil && daemonset.Place(d.Object, node).ShouldRun && (began || !d.Common.Excluded(s.Node)) {
 			return false
 		}
 	}
 	return !slices.Equal(m.chooseCanaries(d.Object, canaries, nil), canaries)
-}
-
-// lastSecretChange returns when a Secret last began an update of the DaemonSet; zero if none can.
-func (m *Manager) lastSecretChange(d *specs.Entry) (last time.Time) {
-	for _, ref := range d.ConfigRefs() {
-		if o, _ := m.Store.Get(objects.Key(ref)); ref.Kind == manifest.KindSecret && d.RestartConfig() != "" && o.Time.After(last) {
-			last = o.Time
-		}
-	}
-	return last.Truncate(time.Second).Add(-time.Nanosecond) // a status has whole seconds
 }

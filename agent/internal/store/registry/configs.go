@@ -18,7 +18,7 @@ import (
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/revision"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -36,10 +36,7 @@ func hasSnapshots(ds *appsv1.DaemonSet) bool {
 }
 
 func (m *Manager) transaction(writes []cluster.Write) configs.Transaction {
-	return configs.Transaction{
-		Store: m.Store, Writes: writes, Level: m.Fleet.Level(), Now: m.Now(),
-		Digests: m.digests, Written: m.Written, SecretTypes: m.secretTypes, Withdrawals: m.withdrawals,
-	}
+	return configs.Transaction{Store: m.Store, Writes: writes, Level: m.Fleet.Level(), Now: m.Now(), Digests: m.digests, Written: m.Written}
 }
 
 // WithRevisions adds the revisions and snapshots that belong in one transaction with writes of ConfigMaps, Secrets and DaemonSets.
@@ -52,9 +49,7 @@ func (m *Manager) WithRevisions(writes []cluster.Write) ([]cluster.Write, error)
 		}
 		refs := d.ConfigRefs()
 		i := slices.IndexFunc(tx.Writes, func(w cluster.Write) bool {
-			return slices.ContainsFunc(refs, func(ref manifest.Ref) bool {
-				return objects.Key(ref) == w.Key && (ref.Kind == manifest.KindConfigMap || protect.IsOn(d.Object.Annotations))
-			})
+			return slices.ContainsFunc(refs, func(ref manifest.Ref) bool { return objects.Key(ref) == w.Key })
 		})
 		if i < 0 {
 			continue
@@ -87,9 +82,14 @@ func (m *Manager) commitWithSnapshots(writes []cluster.Write) error {
 
 // PrepareMerge is PrepareWrite for the result of a merge. If the losing version had returned to earlier contents, its revision is kept.
 func (m *Manager) PrepareMerge(merged manifest.Object, loser cluster.Object) (cluster.Write, error) {
-	c := change{author: loser.Author, object: merged, merge: true}
-	if lost, b, err := objects.Read(loser); err == nil && skipsContents(merged) && skipsContents(lost) {
-		c.earlier = b.Revisions[max(0, len(b.Revisions)-1):]
+	c := change{author: loser.Author, object: merged, intent: revision.Merge}
+	object, b, _ := objects.Read(loser) // the caller has merged it
+	if lost, ok := object.(*appsv1.DaemonSet); ok {
+		history := b.History(lost)
+		c.earlier.Update = history.Update
+		if skipsContents(merged) && skipsContents(lost) {
+			c.earlier.Revisions = history.Revisions[max(0, len(history.Revisions)-1):]
+		}
 	}
 	return m.prepare(c)
 }
@@ -119,27 +119,34 @@ func (m *Manager) withSnapshots(writes []cluster.Write) ([]cluster.Write, error)
 
 // followConfigs returns the write that gives a DaemonSet the contents that its ConfigMaps have after a transaction, if it needs one.
 func (m *Manager) followConfigs(tx configs.Transaction, d *specs.Entry) ([]cluster.Write, error) {
-	b := tx.Bind(d.Object, d.Revisions, false)
-	if b.IsSameAs(d.Object, d.Revisions) {
+	if !revision.IsOutdated(d.History, tx.For(d.Object)) {
 		return nil, nil
 	}
-	ds := b.DaemonSet
-	if skipsContents(d.Object) && !skipsContents(ds) {
-		delete(ds.Annotations, revisionmeta.AnnotationFailed) // the user has corrected or reverted the change
+	w, err := m.follow(d, tx.Writes, nil)
+	if err != nil {
+		return nil, err
 	}
-	stored, _ := m.Store.Get(objects.Key(manifest.RefOf(ds)))
-	c := change{author: stored.Author, object: ds, bound: &b, requester: "picketd"} // the author still owns the DaemonSet
-	if len(tx.Writes) > 0 {
-		c.requester = tx.Writes[0].Author
+	return []cluster.Write{w}, nil
+}
+
+// follow returns the write that gives a DaemonSet the contents that its ConfigMaps and Secrets have after some writes, and erases others.
+func (m *Manager) follow(d *specs.Entry, after []cluster.Write, erase []revision.Content) (cluster.Write, error) {
+	ref := manifest.RefOf(d.Object)
+	stored, _ := m.Store.Get(objects.Key(ref))
+	c := change{author: stored.Author, object: d.Object, after: after, intent: revision.Follow, erase: erase} // the author still owns the DaemonSet
+	c.requester = "picketd"
+	if len(after) > 0 {
+		c.requester = after[0].Author
 	}
+
 	w, err := m.prepare(c)
 	if err == nil {
 		err = m.Written.Add(w)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot add a revision to %s: %w", manifest.RefOf(ds), err)
+		return cluster.Write{}, fmt.Errorf("cannot add a revision to %s: %w", ref, err)
 	}
-	return []cluster.Write{w}, nil
+	return w, nil
 }
 
 // CheckConfigsSoon schedules ConfigsTask and DefaultsTask after a ConfigMap, a DaemonSet or the fleet level has changed.
@@ -157,8 +164,6 @@ func (m *Manager) ConfigsTask() core.Task {
 
 func (m *Manager) checkConfigs() {
 	m.nextConfigCheck = time.Time{}
-	defer clear(m.secretTypes) // it must not keep the contents of a deleted Secret
-	m.withdrawals.Prune(m.Now())
 	maps.DeleteFunc(m.corrected, func(_ string, at time.Time) bool { return m.Now().Sub(at) > repeatCorrectionAfter })
 	if len(m.digests) > 0 { // only a door that writes or compares snapshots has digests
 		m.hosts.ForgetObsolete() // unused snapshots count against the quota

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/revision"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -108,7 +109,7 @@ func (m *Manager) checkDefaultsKept(deleted manifest.Ref) error {
 // withDefaults returns the DaemonSet of a change with the defaults that apply to it. was is the stored DaemonSet, or nil. Concurrent
 // rollbacks and merges must be equal on all doors, so they keep their Copy.
 func (m *Manager) withDefaults(ds, was *appsv1.DaemonSet, c change) *appsv1.DaemonSet {
-	if c.merge || c.bound != nil {
+	if c.intent == revision.Merge || c.intent == revision.Follow {
 		return ds
 	}
 	var next protect.Copy
@@ -116,7 +117,7 @@ func (m *Manager) withDefaults(ds, was *appsv1.DaemonSet, c change) *appsv1.Daem
 		next = protect.CopyOf(was.Annotations)
 	}
 	switch defaults := m.defaultsAfter(c.after); {
-	case c.undo:
+	case c.isReturn():
 	case was == nil && defaults.values == nil:
 		next = defaults.copyFor(ds, protect.Copy{Values: m.copiedDefaults()})
 	case was != nil && was.Annotations[protect.Annotation] == ds.Annotations[protect.Annotation] && revisionmeta.SameTemplate(&was.Spec.Template, &ds.Spec.Template):
@@ -132,35 +133,50 @@ func (m *Manager) withDefaults(ds, was *appsv1.DaemonSet, c change) *appsv1.Daem
 }
 
 // completeCopy adds the parts of a DaemonSet's Copy that depend on whether the write begins an update.
-func (m *Manager) completeCopy(ds, was *appsv1.DaemonSet, current *appsv1.ControllerRevision, u *update, c change) {
+func (m *Manager) completeCopy(before, after revision.History, c change) {
+	ds, was := after.DaemonSet, before.DaemonSet
 	next := protect.CopyOf(ds.Annotations)
-	if c.merge { // the Copy may be that of a version without the new placement
+	if c.intent == revision.Merge { // the Copy may be that of a version without the new placement
 		if was != nil && protect.IsOn(ds.Annotations) && !samePlacement(&was.Spec.Template.Spec, &ds.Spec.Template.Spec) {
 			next.Changed = true
 			next.Store(&ds.ObjectMeta)
 		}
 		return
 	}
-	switch byDefault := daemonset.RestartsOnConfig(ds) && ds.Annotations[protect.RestartOnConfig] == ""; {
-	case u == nil && ((byDefault && was != nil && !daemonset.RestartsOnConfig(was)) || m.losesSecretIDs(ds)):
+
+	var u *update
+	if was != nil && after.Current().Hash() != before.Current().Hash() {
+		u = &update{from: was, entries: before.Current().Contents.Differing(after.Current().Contents)}
+	}
+
+	// Pods adopt the present contents if the user has not asked for a restart: protection begins or, up to level 12, ends.
+	byDefault := daemonset.RestartsOnConfig(ds) && ds.Annotations[protect.RestartOnConfig] == ""
+	beginsByDefault := byDefault && was != nil && !daemonset.RestartsOnConfig(was)
+	listsFewer := daemonset.RestartsOnConfig(ds) && len(after.Current().Contents) < len(before.Current().Contents)
+	switch {
+	case u == nil && (beginsByDefault || listsFewer):
 		_, next.Adopted = m.specs.ConfigVersions(manifest.ConfigRefs(ds))
 	case u != nil || !byDefault:
 		next.Adopted = 0
 	}
+
 	switch {
 	case !protect.IsOn(ds.Annotations):
 		next.Placement, next.Returned = protect.Placement{}, false
-	case c.isRollback():
+	case c.intent == revision.Rollback:
 		next.Placement = protect.Placement{New: next.New}
+	case was == nil:
+		next.New = after.Update.Kind == revisionmeta.Create
 	default:
-		next.Returned = c.returns || (next.Returned && u == nil)
-		m.markPlacement(&next.Placement, ds, was, current)
+		next.Returned = c.intent == revision.Return || (next.Returned && u == nil)
+		m.markPlacement(&next.Placement, ds, was, after.Current())
 	}
+
 	hasNewWaves := was == nil || protect.Get(was.Annotations, protect.Waves) != protect.Get(ds.Annotations, protect.Waves)
 	switch {
 	case protect.CanaryCount(ds.Annotations) == 0:
 		next.Canaries = nil
-	case c.undo && !hasNewWaves:
+	case c.isReturn() && !hasNewWaves:
 	case u != nil, hasNewWaves, c.newCanaries:
 		next.Canaries = m.chooseCanaries(ds, next.Canaries, u)
 	}
@@ -245,8 +261,8 @@ func (m *Manager) CheckDefaultsSoon() {
 	m.nextDefaultsCheck = instant.Sooner(m.nextDefaultsCheck, m.Now().Add(checkConfigsAfter))
 }
 
-// DefaultsTask copies the defaults that are missing after an update, a merge or a restore, replaces canaries that are lost, and drops the
-// snapshots of Secrets that are no longer needed.
+// DefaultsTask copies the defaults that are missing after an update, a merge or a restore, replaces canaries that are lost, and erases the
+// contents of Secrets that are no longer needed.
 func (m *Manager) DefaultsTask() core.Task {
 	return core.Task{Due: &m.nextDefaultsCheck, Run: m.checkDefaults}
 }
@@ -265,7 +281,7 @@ func (m *Manager) checkDefaults() {
 		writes, waits, err := m.followDefaults(d, defaults, nil)
 		if len(writes) == 0 && err == nil {
 			var keeps bool
-			writes, keeps, err = m.dropOldSecrets(d)
+			writes, keeps, err = m.eraseExpired(d)
 			waits = waits || keeps
 		}
 		if len(writes) > 0 && (!isCurrent || m.Now().Sub(d.ChangedAt) < checkConfigsAfter) {

@@ -32,9 +32,7 @@ type Manager struct {
 	nextDefaultsCheck time.Time            // see DefaultsTask; zero is never
 	corrected         map[string]time.Time // the states of DaemonSets that ConfigsTask has corrected
 	digests           configs.Digests
-	secretTypes       configs.SecretTypes
-	withdrawals       configs.Withdrawals
-	replaced          map[manifest.Ref]time.Time         // see noteDeletion
+	replaced          map[manifest.Ref]deletion          // see noteDeletion
 	updateEnds        map[types.NamespacedName]updateEnd // see isWatchOver
 	moved             MovedTags                          // see WithMovedTags
 }
@@ -46,9 +44,7 @@ func New(
 ) *Manager {
 	m := &Manager{Env: env, specs: specs, hosts: hosts, localPods: localPods, progress: progress, secrets: secrets, corrected: map[string]time.Time{}}
 	m.terminating, m.DeletedNamespaces = map[manifest.Ref]bool{}, map[string]time.Time{}
-	m.secretTypes = configs.SecretTypes{}
-	m.withdrawals = configs.Withdrawals{}
-	m.digests, m.replaced = configs.Digests{}, map[manifest.Ref]time.Time{}
+	m.digests, m.replaced = configs.Digests{}, map[manifest.Ref]deletion{}
 	m.updateEnds = map[types.NamespacedName]updateEnd{}
 	return m
 }

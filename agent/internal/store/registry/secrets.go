@@ -1,13 +1,12 @@
 package registry
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/picketd/picket/agent/internal/configs"
+	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
@@ -17,7 +16,7 @@ import (
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
-// This file ends the life of the snapshots of Secrets. Hosts delete a snapshot when no revision lists it.
+// This file erases the contents of Secrets. Hosts delete a snapshot when no revision lists it.
 
 // updateEnd is since when this door has seen that all hosts run a revision.
 type updateEnd struct {
@@ -25,53 +24,69 @@ type updateEnd struct {
 	since    time.Time
 }
 
-// dropOldSecrets returns the write that takes earlier contents of Secrets from the revisions that no longer need them. waits is set if
-// any revision has such contents.
-func (m *Manager) dropOldSecrets(d *specs.Entry) (_ []cluster.Write, waits bool, _ error) {
-	ds, earlier, current := d.Object, d.Revisions[:max(0, len(d.Revisions)-1)], configs.Current(d.Revisions)
-	if !slices.ContainsFunc(earlier, func(r *appsv1.ControllerRevision) bool { return len(configs.OldSecrets(m.Store, ds, r, current)) > 0 }) {
-		return nil, false, nil
+// eraseExpired returns the write that erases the contents of Secrets whose time is over. waits is set if others will expire.
+func (m *Manager) eraseExpired(d *specs.Entry) (_ []cluster.Write, waits bool, _ error) {
+	expired, waits := d.History.Expired(m.transaction(nil).For(d.Object), m.Now(), func() []string { return m.neededRevisions(d) })
+	if len(expired) == 0 {
+		return nil, waits, nil
 	}
-	needed, good := append(m.progress.RevisionsOf(nameOf(ds)), ds.Annotations[revisionmeta.AnnotationFailed]), current
-	target := revisionmeta.UndoTarget(ds, d.Revisions)
-	mayReturn := target != nil && !m.isWatchOver(d) && !revisionmeta.HasFailed(ds)
-	switch {
-	case mayReturn && needsPresentSecrets(ds, target, needed):
-		good = revisionmeta.ContentsOf(target)
-		for _, entry := range revisionmeta.WithdrawnSecrets(target) {
-			good[entry] = cmp.Or(current[entry], revisionmeta.Absent)
-		}
-	case mayReturn:
-		needed, good = append(needed, daemonset.RevisionHash(target)), revisionmeta.ContentsOf(target)
-	}
-	due := slices.DeleteFunc(slices.Clone(earlier), func(r *appsv1.ControllerRevision) bool {
-		return slices.Contains(needed, daemonset.RevisionHash(r)) || len(configs.OldSecrets(m.Store, ds, r, current, good)) == 0
-	})
-	if len(due) == 0 || d.Tentative(m.Now()) != nil {
+	if d.Tentative(m.Now()) != nil {
 		return nil, true, nil
 	}
-	b := m.transaction(nil).Bind(ds, d.Revisions, false)
-	for _, r := range b.History {
-		if specs.HasRevision(due, r.Name) {
-			b.DropOldSecrets(r, good)
-		}
-	}
-	stored, _ := m.Store.Get(objects.Key(manifest.RefOf(ds)))
-	w, err := m.prepare(change{author: stored.Author, object: b.DaemonSet, bound: &b}) // the author still owns the DaemonSet
+	w, err := m.follow(d, nil, expired)
 	if err != nil {
 		return nil, true, err
 	}
 	return []cluster.Write{w}, true, nil
 }
 
-// needsPresentSecrets reports whether an undo to another template could only use the present Secrets, which all pods already have.
-// Without them, that undo would be a new revision, and wait for waves and windows. inUse are the hashes of the pods' revisions.
-func needsPresentSecrets(ds *appsv1.DaemonSet, target *appsv1.ControllerRevision, inUse []string) bool {
-	if len(revisionmeta.WithdrawnSecrets(target)) == 0 || slices.Contains(inUse, daemonset.RevisionHash(target)) {
-		return false
+// neededRevisions returns the revisions that a pod runs, and those that a rollback or a return may restore.
+func (m *Manager) neededRevisions(d *specs.Entry) []string {
+	needed := m.progress.RevisionsOf(nameOf(d.Object))
+	if revisionmeta.HasFailed(d.Object) {
+		return append(needed, d.Object.Annotations[revisionmeta.AnnotationFailed])
 	}
-	template, err := daemonset.Template(target)
-	return err == nil && !revisionmeta.SameTemplate(template, &ds.Spec.Template)
+	if target := revisionmeta.UndoTarget(d.Object, d.Revisions); target != nil && !m.isWatchOver(d) {
+		needed = append(needed, daemonset.RevisionHash(target))
+	}
+	return needed
+}
+
+// eraseSecret returns the writes that erase all contents of a Secret, after the writes that delete it.
+func (m *Manager) eraseSecret(ref manifest.Ref, after []cluster.Write) (writes []cluster.Write, _ error) {
+	for name, d := range m.specs.Entries {
+		if name.Namespace != ref.Namespace || d.Object == nil {
+			continue
+		}
+		contents := d.History.ContentsOf(revisionmeta.EntryOf(ref.Kind, ref.Name))
+		if len(contents) == 0 {
+			continue
+		}
+		w, err := m.follow(d, after, contents)
+		if err != nil {
+			return nil, err
+		}
+		writes = append(writes, w)
+	}
+	return writes, nil
+}
+
+// WithdrawDeleted erases the contents of a Secret that is already deleted. It returns NotFound if no revision has any.
+func (m *Manager) WithdrawDeleted(w cache.Write) error {
+	ref := manifest.Ref{Kind: manifest.KindSecret, Namespace: w.Namespace, Name: w.Name}
+	if o, _ := m.Store.Get(objects.Key(ref)); !o.Deleted {
+		return apierrors.NewNotFound(w.Resource, w.Name)
+	}
+	writes, err := m.eraseSecret(ref, nil)
+	switch {
+	case err != nil:
+		return err
+	case len(writes) == 0:
+		return apierrors.NewNotFound(w.Resource, w.Name)
+	case w.DryRun:
+		return nil
+	}
+	return m.commitWithSnapshots(writes)
 }
 
 // isWatchOver reports whether the update has ended so long ago that no pod can fail it any more.
@@ -86,14 +101,4 @@ func (m *Manager) isWatchOver(d *specs.Entry) bool {
 	}
 	isExtended := func(s daemonset.Status) bool { return s.Placed && s.Silent == "" && s.Verdict != 0 } // only a watched pod has a verdict
 	return m.Now().Sub(m.updateEnds[name].since) >= protect.WatchTime(d.Object.Annotations) && !slices.ContainsFunc(m.progress.StatusesOf(d), isExtended)
-}
-
-// losesSecretIDs reports whether the end of a DaemonSet's protection would restart its pods: a snapshot has kept its ID while only the
-// metadata of its Secret changed.
-func (m *Manager) losesSecretIDs(ds *appsv1.DaemonSet) bool {
-	d := m.entryOf(ds)
-	if d == nil || len(d.Revisions) == 0 || protect.IsOn(ds.Annotations) || !daemonset.RestartsOnConfig(ds) || skipsContents(d.Object) {
-		return false
-	}
-	return len(configs.OldSecrets(m.Store, ds, d.Revisions[len(d.Revisions)-1])) > 0
 }

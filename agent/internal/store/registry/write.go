@@ -16,12 +16,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/agent/internal/cache"
-	"github.com/picketd/picket/agent/internal/configs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/network/podranges"
 	"github.com/picketd/picket/agent/internal/store/quota"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/revision"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // WriteEvent executes a client's write of an event, which is not replicated.
@@ -44,10 +45,9 @@ func (m *Manager) WriteObject(w cache.Write) error {
 	if !ok || objects.Resources[object.GetObjectKind().GroupVersionKind().Kind] != w.Resource {
 		return apierrors.NewMethodNotSupported(w.Resource, "write")
 	}
-	if ds, ok := object.(*appsv1.DaemonSet); ok && w.Undo {
-		if err := m.checkUndoRestores(ds); err != nil {
-			return err
-		}
+	intent := revision.Apply
+	if w.Undo {
+		intent = revision.Undo
 	}
 	if w.DryRun {
 		if err := podranges.CheckClusterCIDR(m.hosts, object); err != nil {
@@ -56,19 +56,24 @@ func (m *Manager) WriteObject(w cache.Write) error {
 		if err := checkJob(m.Env, object); err != nil {
 			return err
 		}
-		writes, err := m.prepareAll(w.Author, w.Undo, object)
-		if apierrors.IsInvalid(err) {
-			return err // the change has failed before
+		writes, err := m.prepareAll(w.Author, intent, object)
+		if apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
+			return err // the change has failed before, or the undo restores nothing
 		}
 		if err != nil || w.Undo {
 			return nil // only the quota is checked: any host serves a dry run, even if it could not write the object
 		}
 		return quota.Of(m.Store).AddAll(writes)
 	}
-	if ds, ok := object.(*appsv1.DaemonSet); ok && w.Undo {
-		return m.PutEarlier(w.Author, ds)
+	if !w.Undo {
+		return m.PutObjects(w.Author, object)
 	}
-	return m.PutObjects(w.Author, object)
+
+	writes, err := m.prepareAll(w.Author, intent, object) // no quota prevents an undo
+	if err != nil {
+		return err
+	}
+	return m.Commit(writes)
 }
 
 // DeleteObject writes tombstones: for the object, and for a namespace also for everything in it.
@@ -95,6 +100,13 @@ func (m *Manager) DeleteObject(w cache.Write, current cache.Object) error {
 		previous, _ := m.Store.Get(objects.Key(ref))
 		previous.Key = objects.Key(ref)
 		writes = append(writes, objects.Tombstone(previous, w.Author))
+	}
+	if kind == manifest.KindSecret && revisionmeta.IsWithdrawal(w.GracePeriodSeconds) {
+		erasures, err := m.eraseSecret(refs[0], writes)
+		if err != nil {
+			return err
+		}
+		writes = append(writes, erasures...)
 	}
 	writes, err := m.WithRevisions(writes)
 	if err != nil {
@@ -127,30 +139,21 @@ func (m *Manager) PutObjects(author string, list ...manifest.Object) error {
 			return err
 		}
 	}
-	writes, err := m.prepareAll(author, false, list...)
+	writes, err := m.prepareAll(author, revision.Apply, list...)
 	if err = cmp.Or(err, quota.Of(m.Store).AddAll(writes)); err != nil {
 		return err
 	}
 	return m.Commit(writes)
 }
 
-// PutEarlier saves a DaemonSet that returns to one of its revisions, with that revision's contents of ConfigMaps. No quota prevents that.
-func (m *Manager) PutEarlier(author string, ds *appsv1.DaemonSet) error {
-	writes, err := m.prepareAll(author, true, ds)
-	if err != nil {
-		return err
-	}
-	return m.Commit(writes)
-}
-
 // prepareAll returns the transaction that stores objects. DaemonSets come last, because their revisions depend on the ConfigMaps.
-func (m *Manager) prepareAll(author string, undo bool, list ...manifest.Object) (writes []cluster.Write, _ error) {
+func (m *Manager) prepareAll(author string, intent revision.Intent, list ...manifest.Object) (writes []cluster.Write, _ error) {
 	for _, last := range []bool{false, true} {
 		for _, object := range list {
 			if _, isDaemonSet := object.(*appsv1.DaemonSet); isDaemonSet != last {
 				continue
 			}
-			w, err := m.prepare(change{author: author, object: object, undo: undo, after: writes})
+			w, err := m.prepare(change{author: author, object: object, intent: intent, after: writes})
 			if err != nil {
 				return nil, err
 			}
@@ -162,17 +165,21 @@ func (m *Manager) prepareAll(author string, undo bool, list ...manifest.Object) 
 
 // change is a write before it is encoded.
 type change struct {
-	author  string
-	object  manifest.Object
-	undo    bool                         // see PutEarlier
-	merge   bool                         // see PrepareMerge
-	after   []cluster.Write              // the earlier writes of its transaction
-	bound   *configs.Binding             // has the object, if its contents have been chosen
-	earlier []*appsv1.ControllerRevision // revisions of a backup or a lost version, which are added to the history
+	author string
+	object manifest.Object
+	after  []cluster.Write // the earlier writes of its transaction
 
+	// The other fields concern only DaemonSets. See revision.Request.
+	intent      revision.Intent
+	earlier     revision.History
+	erase       []revision.Content
 	requester   string // the author of the write that this write follows, see followConfigs
 	newCanaries bool   // see needsOtherCanaries
-	returns     bool   // see ReturnToFailed
+}
+
+// isReturn reports whether the change restores a stored revision with its contents.
+func (c change) isReturn() bool {
+	return c.intent == revision.Undo || c.intent == revision.Rollback || c.intent == revision.Return
 }
 
 // PrepareWrite encodes an object for the store. The write of a ConfigMap or a DaemonSet also needs WithRevisions.
@@ -194,24 +201,37 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 			return cluster.Write{}, err
 		}
 	}
+
 	var was manifest.Object
+	var history revision.History
 	if exists && !previous.Deleted {
 		if stored, old, err := m.Written.Read(previous); err == nil {
 			if err := m.checkFieldsKnown(previous, old); err != nil {
 				return cluster.Write{}, err
 			}
-			was, b.Since, b.Created, b.Revisions = stored, old.Since, old.Created, withEarlier(old.Revisions, c.earlier)
+			was, b.Since, b.Created = stored, old.Since, old.Created
+			if ds, ok := stored.(*appsv1.DaemonSet); ok {
+				history = old.History(ds)
+			}
 		}
 	}
+
 	if ds, ok := object.(*appsv1.DaemonSet); ok {
-		stored, _ := was.(*appsv1.DaemonSet)
-		object, err = m.addHistory(&b, ds, stored, c)
+		var next revision.Result
+		next, err = m.nextRevision(history, ds, c)
+		if refusal, ok := errors.AsType[revision.Refusal](err); ok && c.intent == revision.Undo {
+			return cluster.Write{}, apierrors.NewBadRequest(refusal.Error())
+		}
+		if err == nil {
+			object, err = next.DaemonSet, m.addHistory(&b, history, next, c)
+		}
 	} else {
 		b.Object, err = manifest.Encode(object)
 	}
 	if err != nil {
 		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
 	}
+
 	if !manifest.SameSpec(was, object) {
 		b.Since = 0
 	}
@@ -220,10 +240,10 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 		return cluster.Write{}, fmt.Errorf("cannot store %s: %w", ref, err)
 	}
 	hash := m.versionHash(ref, previous, hashWithScope(manifest.Hash(object), b.Scope))
-	content, history := m.Written.Succession(previous, was, object)
+	content, past := m.Written.Succession(previous, was, object)
 	return cluster.Write{
 		Key: objects.Key(ref), Body: bytes, Hash: hash, Author: author,
-		Content: content.Applied, Past: history.Before(content, author), Seen: true,
+		Content: content.Applied, Past: past.Before(content, author), Seen: true,
 	}, nil
 }
 

@@ -54,7 +54,7 @@ func hasPlacedPod(s daemonset.Status) bool { return s.Placed && s.HasPod }
 func mayBeRolledBack(d *specs.Entry) bool {
 	own := d.OwnStatus
 	hasHadTrouble := !works(own) || own.Restarts > 0
-	isStopped := daemonset.Paused(d.Object) || d.Doubts.StaysHalted
+	isStopped := daemonset.Paused(d.Object) || d.Judgment.Current.Final
 	canRollBack := protect.RollsBack(d.Object.Annotations) && !isStopped
 	return own.Updated && hasHadTrouble && canRollBack
 }

@@ -7,6 +7,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/agent/internal/level12"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -28,18 +29,17 @@ func ranEverywhere(history []*appsv1.ControllerRevision) string {
 	return strings.Join(hashes, " ")
 }
 
-// isReturn reports whether the new pod is one that has run on all hosts. A revision does not include Secrets of every type, so it is no
+// isReturn reports whether the new pod is one that has run on all hosts. Up to level 12, a revision does not include every Secret, so it is no
 // return if the update also replaces the pods that have this revision already.
 func (m *Manager) isReturn(ctx context.Context, w *watch, revision string) (bool, error) {
 	if !slices.Contains(w.Ran, revision) {
 		return false, nil
 	}
-	hasOldSecrets := func(s daemonset.Status) bool { return s.Placed && s.OnlyConfig && !s.Updated }
 	var bringsSecrets bool
 	err := m.Do(ctx, func() error {
 		d := m.specs.Entries[w.name]
 		if d != nil && d.Object != nil {
-			bringsSecrets = slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool { return s.Revision == revision && hasOldSecrets(s) })
+			bringsSecrets = slices.ContainsFunc(m.progress.StatusesOf(d), func(s daemonset.Status) bool { return level12.HasOldSecrets(&s, revision) })
 		}
 		return nil
 	})

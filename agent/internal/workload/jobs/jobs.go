@@ -123,7 +123,7 @@ func (m *Manager) Apply(o cluster.Object, object *batchv1.Job, b objects.Body) e
 		r.createdHere = o.Origin == m.Node.Name && o.Version == cluster.Version{Generation: o.Birth, Hash: m.committing}
 	}
 	ds := job.AsDaemonSet(object)
-	r.SetObject(ds, daemonset.NextHistory(nil, ds, nil), int64(b.Since), m.Now())
+	r.SetObject(ds, objects.Body{Since: b.Since, Revisions: daemonset.NextHistory(nil, ds, nil)}, m.Now())
 	r.Job = &specs.Job{Object: object, Scope: b.Scope, Birth: o.Birth}
 	if err := m.tags.ApplyImages(r.name); err != nil {
 		m.Warn(reasons.UnreadableObject, err)

@@ -102,6 +102,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 		m.rollBack(name, d)
 	}
 	m.reviewRollback(name, d, now)
+	m.storeCompletion(name, d, now)
 }
 
 // recordRollout records an event when an update becomes stuck or blocked on this host.

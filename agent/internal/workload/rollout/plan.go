@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/level12"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
@@ -108,12 +109,9 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 		view.Others, view.Peers = m.progress.PeersOf(d)
 	}
 
-	// The waves need not try a revision that has run on all hosts, unless it returns with a new Secret.
-	if view.Ran && m.hasNewSecrets(d, view, observed) {
-		view.Ran = false
-	}
-
+	level12.AdjustView(m.Store, &view, observed, m.Node.Current)
 	decision := daemonset.Plan(view, daemonset.Self{Node: m.Node.Current}, observed, now)
+	level12.SetBit(&decision, &view, observed)
 	m.Comparison.NameAnomaly(name, d, &decision.Status)
 	m.Comparison.ReportWarning(name, d, &decision.Status)
 

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file lets a door return to a user's change if its rollback has left most pods failing. See "Checking the verdict" in
@@ -70,7 +71,8 @@ func mayReturn(d *specs.Entry) bool {
 	if f == nil || f.Reason == reasons.CutOff || daemonset.Paused(d.Object) {
 		return false
 	}
-	return f.RevisionHash == daemonset.RolledBackFrom(d.Object, d.Revisions) && !protect.HasReturned(d.Object.Annotations)
+	isItsRollback := d.History.Update.Kind == revisionmeta.Rollback && d.History.Update.From == f.RevisionHash
+	return isItsRollback && !protect.HasReturned(d.Object.Annotations)
 }
 
 func isRestoredAndFailing(s daemonset.Status) bool {

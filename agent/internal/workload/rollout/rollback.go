@@ -4,19 +4,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/events"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/spec/restored"
+	"github.com/picketd/picket/internal/revision"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -32,10 +30,11 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		d.WakeUpBy(m.Now().Add(core.Tick))
 		return
 	}
-	statuses := m.progress.StatusesOf(d) // any host may have a relabeled pod
-	back, from, whyNot := daemonset.Rollback(d.Object, d.Revisions, statuses)
-	if back == nil {
-		text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", d.CurrentTitle(), whyNot)
+	statuses := m.progress.StatusesOf(d)
+	title, history := d.CurrentTitle(), d.Revisions
+	update, err := m.registry.RollBack(d)
+	if whyNot, ok := errors.AsType[revision.Refusal](err); ok {
+		text := fmt.Sprintf("revision %s failed, and automatic rollback is not possible: %s", title, whyNot)
 		if d.NoRollback != text { // every plan gets here, so each reason is reported once
 			d.NoRollback = text
 			m.Log.Warn(text, "daemonset", name)
@@ -43,12 +42,6 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 		}
 		return
 	}
-	_, to, _ := strings.Cut(back.Annotations[daemonset.AnnotationRolledBack], ">")
-	text := fmt.Sprintf("revision %s failed and was rolled back to revision %s", d.CurrentTitle(), revisionmeta.Title(d.Revisions, to))
-	api.Manage(d.Object, back, restored.ByRollback)
-	back.Annotations[revisionmeta.AnnotationFailed] = from
-	restored.RequestPatch(back)
-	err := m.registry.PutEarlier(restored.ByRollback, back)
 	if errors.Is(err, cluster.ErrUnseen) {
 		d.MarkDirty() // the loop is about to read another host's change of it
 		return
@@ -60,6 +53,7 @@ func (m *Manager) rollBack(name types.NamespacedName, d *specs.Entry) {
 	}
 
 	// The event includes the cause, because the rollback removes the pod that shows it.
+	text := fmt.Sprintf("revision %s failed and was rolled back to revision %s", title, revisionmeta.Title(history, update.Restores))
 	stuck := slices.IndexFunc(statuses, func(s daemonset.Status) bool { return s.Placed && s.Stuck })
 	if stuck >= 0 {
 		text += fmt.Sprintf("; on %s: %s", statuses[stuck].Node, statuses[stuck].Explain(name.Name))

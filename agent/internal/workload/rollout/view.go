@@ -1,7 +1,6 @@
 package rollout
 
 import (
-	"slices"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -10,6 +9,7 @@ import (
 	"github.com/picketd/picket/agent/internal/progress"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/protect"
+	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // This file collects the input of the planner.
@@ -26,7 +26,8 @@ func (m *Manager) plannerView(name types.NamespacedName, d *specs.Entry) daemons
 	}
 	v.Earlier, v.Ran = daemonset.Earlier(d.Object, d.Revisions)
 	v.History, v.Fallback = d.Revisions, daemonset.Fallback(d.Revisions)
-	v.RolledBackFrom = daemonset.RolledBackFrom(d.Object, d.Revisions)
+	v.Update = d.History.Update
+	v.Ran = v.Ran && v.Update.Kind != revisionmeta.Restart
 	v.Generation, v.Revision = d.Object.Generation, specs.CurrentRevision(d.Revisions)
 	v.Config, v.Common, v.Digest, v.Window = d.RestartConfig(), d.Common, d.Digest, d.Window(m.Now())
 	isProtectedCanary := protect.IsOn(d.Object.Annotations) && m.progress.WaveOf(d, m.Node.Name) == 1
@@ -101,34 +102,4 @@ func needsPeers(d *specs.Entry, view *daemonset.View, observed daemonset.Observe
 	}
 	// The planner has reasons of its own, such as waves or an old pod on this host.
 	return view.NeedsOthers(observed)
-}
-
-// hasNewSecrets reports whether an update may bring a Secret that the waves have not tried with the revision, although the revision was
-// available on all hosts before.
-func (m *Manager) hasNewSecrets(d *specs.Entry, v daemonset.View, o daemonset.Observed) bool {
-	// No change of a Secret restarts these pods.
-	if v.Config == "" {
-		return false
-	}
-	// Another host runs this revision, and is outdated only because of its Secrets.
-	for _, other := range v.Others {
-		s := other.Status
-		hasOldSecrets := s.OnlyConfig && !s.Updated
-		if s.Placed && hasOldSecrets && s.Revision == v.Revision {
-			return true
-		}
-	}
-	// A Secret has changed since the revision was created.
-	if m.specs.LastRestart(d) != "" {
-		return true
-	}
-	// No update replaces a misscheduled pod, so its Secrets show nothing about the update.
-	here := daemonset.Place(d.Object, m.Node.Current)
-	if here.ShouldContinue && !here.ShouldRun {
-		return false
-	}
-	return slices.ContainsFunc(o.Pods, func(p daemonset.Pod) bool {
-		isReplaced := p.Ended && len(o.Pods) > 1 // it only waits for its cleanup
-		return !isReplaced && p.Config != v.Config
-	})
 }

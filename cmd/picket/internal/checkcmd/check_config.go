@@ -11,21 +11,21 @@ import (
 
 // addUncoveredConfig warns about DaemonSets whose waves or automatic rollback do not apply to changes of their ConfigMaps and Secrets.
 func (r *checkReport) addUncoveredConfig(files []manifest.CheckedFile) {
-	immutable, typed := map[manifest.Ref]bool{}, map[manifest.Ref]bool{}
+	immutable := map[manifest.Ref]bool{}
 	for _, f := range files {
 		for _, obj := range f.File.Objects {
 			switch o := obj.(type) {
 			case *corev1.ConfigMap:
 				immutable[manifest.RefOf(o)] = ptr.Deref(o.Immutable, false)
 			case *corev1.Secret:
-				immutable[manifest.RefOf(o)], typed[manifest.RefOf(o)] = ptr.Deref(o.Immutable, false), nocanary.HasType(o)
+				immutable[manifest.RefOf(o)] = ptr.Deref(o.Immutable, false)
 			}
 		}
 	}
 	for i, f := range files {
 		for _, obj := range f.File.Objects {
 			if ds, ok := obj.(*appsv1.DaemonSet); ok {
-				for _, message := range uncoveredConfig(ds, immutable, typed) {
+				for _, message := range uncoveredConfig(ds, immutable) {
 					r.addFinding(i, finding{Severity: severityWarning, Object: manifest.RefOf(ds).String(), Message: message})
 				}
 			}
@@ -33,9 +33,9 @@ func (r *checkReport) addUncoveredConfig(files []manifest.CheckedFile) {
 	}
 }
 
-func uncoveredConfig(ds *appsv1.DaemonSet, immutable, typed map[manifest.Ref]bool) (messages []string) {
+func uncoveredConfig(ds *appsv1.DaemonSet, immutable map[manifest.Ref]bool) (messages []string) {
 	for _, ref := range manifest.ConfigRefs(ds) {
-		if message := nocanary.OfConfig(ds, ref, typed[ref]); message != "" && !immutable[ref] {
+		if message := nocanary.OfConfig(ds, ref); message != "" && !immutable[ref] {
 			messages = append(messages, message)
 		}
 	}

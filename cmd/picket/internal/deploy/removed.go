@@ -12,7 +12,6 @@ import (
 
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/project"
-	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
 // Removed is an object of the project that its files no longer have.
@@ -81,7 +80,7 @@ func (d *Deployment) otherObjects(ctx context.Context) (objects []manifest.Objec
 func (d *Deployment) updatingDaemonSet() string {
 	for _, ds := range d.daemonSets {
 		s := ds.Status
-		isUpdated := s.ObservedGeneration >= ds.Generation && s.UpdatedNumberScheduled >= s.DesiredNumberScheduled && !revisionmeta.HasFailed(ds)
+		isUpdated := s.ObservedGeneration >= ds.Generation && s.UpdatedNumberScheduled >= s.DesiredNumberScheduled
 		if d.inputHas(manifest.RefOf(ds)) && !isUpdated {
 			return ds.Name
 		}

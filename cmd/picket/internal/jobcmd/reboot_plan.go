@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/internal/spec/window"
@@ -58,11 +59,9 @@ func newRebootPlan(selected, all []corev1.Node, options job.Options, local strin
 	return p
 }
 
-var haltedReasons = []string{reasons.HostStuck, reasons.WaveStuck, reasons.CheckFailed}
-
 func (p *rebootPlan) addHalted(all []appsv1.DaemonSet) {
 	for i := range all {
-		if reason, _ := report.BlockedReason(&all[i]); slices.Contains(haltedReasons, reason) {
+		if v := verdict.Of(&all[i]); v.State == verdict.Halted || v.Reason == reasons.WaveStuck {
 			p.halted = append(p.halted, all[i].Namespace+"/"+all[i].Name)
 		}
 	}

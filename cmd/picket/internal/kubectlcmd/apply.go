@@ -19,7 +19,6 @@ import (
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/cli-runtime/pkg/resource"
 	"k8s.io/client-go/kubernetes"
-	watchtools "k8s.io/client-go/tools/watch"
 	"k8s.io/kubectl/pkg/cmd/apply"
 	"k8s.io/kubectl/pkg/cmd/rollout"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
@@ -35,7 +34,6 @@ import (
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
-	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -209,19 +207,14 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 		viewer, _ = created.(*progressViewer)
 		if viewer != nil {
 			viewer.skipsAway = true
+			viewer.setTimeout(timeout)
 			viewer.logProgress()
 		}
 		return created, err
 	}
-	ctx, cancel := watchtools.ContextWithOptionalTimeout(context.Background(), timeout)
-	defer cancel()
 	err := o.Run()
 	if viewer == nil {
 		return err
-	}
-	if last := &viewer.lastObserved; report.IsHalted(last) && protect.RollsBack(last.Annotations) {
-		*last = *awaitRollback(ctx, f, last)
-		err = report.RolloutError(last)
 	}
 	switch p, outdated := report.OutdatedConfig(&viewer.lastObserved); {
 	case !outdated:

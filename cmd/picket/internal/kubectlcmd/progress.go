@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/sys/chans"
 )
@@ -43,7 +44,10 @@ func AddRolloutProgress(root *cobra.Command, f cmdutil.Factory, errOut io.Writer
 			return nil, err
 		}
 		v := &progressViewer{StatusViewer: viewer, out: cli.Escaping(errOut), factory: f, pods: cli.PodReader{Client: client}}
-		if cmdutil.GetFlagBool(cli.MustFind(root, "rollout", "status"), "watch") && printers.IsTerminal(errOut) {
+		cmd := cli.MustFind(root, "rollout", "status")
+		v.watches = cmdutil.GetFlagBool(cmd, "watch")
+		v.setTimeout(cmdutil.GetFlagDuration(cmd, "timeout"))
+		if v.watches && printers.IsTerminal(errOut) {
 			v.fetchWhy = func(name types.NamespacedName) (*whyinfo.Why, error) {
 				return cli.FetchWhy(context.Background(), f, name)
 			}
@@ -63,6 +67,8 @@ type progressViewer struct {
 	shown    shown
 	// skipsAway ends the wait when only unreachable hosts are left, as apply does. rollout status waits for them, as in Kubernetes.
 	skipsAway bool
+	watches   bool      // otherwise the command only reports the present state
+	deadline  time.Time // of the wait; zero if it has none
 
 	stopDeadline func() // see exitOnFailedStart; nil if no deadline runs
 
@@ -88,15 +94,22 @@ func (v *progressViewer) logProgress() {
 	}
 }
 
-// Status returns kubectl's text, or "" if the text has not changed. For a stalled rollout it returns an error, worded like kubectl's for a
-// Deployment. A rollout that waits for a promotion or its window counts as done.
+func (v *progressViewer) setTimeout(timeout time.Duration) {
+	if timeout > 0 {
+		v.deadline = time.Now().Add(timeout)
+	}
+}
+
+// Status returns kubectl's text, or "" if the text has not changed. For a rollout that has failed or needs the user, it returns an error,
+// worded like kubectl's for a Deployment. A rollout that waits for a promotion or its window counts as done.
 func (v *progressViewer) Status(obj runtime.Unstructured, revision int64) (string, bool, error) {
 	text, done, err := v.StatusViewer.Status(obj, revision)
 	var ds appsv1.DaemonSet
 	if convert := runtime.DefaultUnstructuredConverter.FromUnstructured(obj.UnstructuredContent(), &ds); err == nil && convert == nil && !done {
-		err = report.RolloutError(&ds)
-		if held := heldMessage(&ds); held != "" && err == nil {
-			v.heldMessage, text, done = held, held, true
+		err = v.awaitFailure(&ds)
+		if verdict.Of(&ds).AwaitsGate() {
+			text, done = heldMessage(&ds), true
+			v.heldMessage = text
 		}
 	}
 	if err == nil {
@@ -130,7 +143,10 @@ func (v *progressViewer) judgeAbsence(ds *appsv1.DaemonSet, done bool) (bool, er
 		return true, nil
 	case v.skipsAway && done:
 		return false, errors.New(text)
-	case !done && v.shown.add(text):
+	}
+
+	done = done && verdict.Of(ds).State != verdict.OutOfReach
+	if !done && v.shown.add(text) {
 		fmt.Fprintln(v.out, "Waiting for "+text)
 	}
 	return done, nil
@@ -162,13 +178,9 @@ func (v *progressViewer) limitFirstStart(ds *appsv1.DaemonSet, ended bool) {
 	}
 }
 
-// heldMessage returns a message if the rollout waits for a promotion or its window, and "" otherwise. A wave that runs a fallback image
-// is not done.
+// heldMessage describes a rollout that waits for a promotion or its window.
 func heldMessage(ds *appsv1.DaemonSet) string {
-	reason, message := report.BlockedReason(ds)
-	if (reason != reasons.WaveHeld && reason != reasons.WindowClosed) || report.ConditionOf(ds, daemonset.ConditionImages).Reason == reasons.FallbackImage {
-		return ""
-	}
+	message := report.ConditionOf(ds, daemonset.ConditionBlocked).Message
 	s := ds.Status
 	return fmt.Sprintf("daemon set %q: %d of %d pods are updated; %s\n", ds.Name, s.UpdatedNumberScheduled, s.DesiredNumberScheduled, message)
 }

@@ -24,7 +24,9 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/sys/chans"
@@ -32,18 +34,30 @@ import (
 
 // This file ends the waits for a DaemonSet whose update has failed.
 
-// rollbackPatience is how long apply waits for the rollback that follows a halt. A door usually writes it within ten seconds.
-const rollbackPatience = 30 * time.Second
+// haltPatience is how long a wait gives picket to roll a halted update back, or to find that old pods fail too. That usually takes ten
+// seconds. A halt that is still undecided then needs the user.
+const haltPatience = 30 * time.Second
 
-// awaitRollback returns a halted DaemonSet after its rollback. It returns the argument if no rollback follows in time.
-func awaitRollback(ctx context.Context, f cmdutil.Factory, halted *appsv1.DaemonSet) *appsv1.DaemonSet {
-	ctx, cancel := context.WithTimeout(ctx, rollbackPatience)
-	defer cancel()
-	ds, err := watchDaemonSet(ctx, f, types.NamespacedName{Namespace: halted.Namespace, Name: halted.Name}, report.IsStalled)
-	if err != nil || report.RolloutError(ds) == nil {
-		return halted
+// awaitFailure returns the error with which the wait ends, if it does. For a halt that picket may still leave by itself, it waits for the
+// next verdict, and replaces ds with the DaemonSet that has it.
+func (v *progressViewer) awaitFailure(ds *appsv1.DaemonSet) error {
+	isUndecided := func(ds *appsv1.DaemonSet) bool {
+		now := verdict.Of(ds)
+		return now.State == verdict.Halted && !now.Final
 	}
-	return ds
+	if isUndecided(ds) && v.watches {
+		ctx, cancel := context.WithDeadline(context.Background(), instant.Sooner(v.deadline, time.Now().Add(haltPatience)))
+		defer cancel()
+		name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
+		next, err := watchDaemonSet(ctx, v.factory, name, func(ds *appsv1.DaemonSet) bool { return !isUndecided(ds) })
+		if err == nil {
+			*ds = *next
+		}
+	}
+	if isUndecided(ds) {
+		return report.DescribeFailure(ds)
+	}
+	return report.RolloutError(ds)
 }
 
 // startCheckInterval is how often awaitFailedStart asks for the pods. A lasting error does not change the DaemonSet, so a watch is not enough.
@@ -132,7 +146,7 @@ func awaitFirstFailure(ctx context.Context, f cmdutil.Factory, name types.Namesp
 }
 
 func hasFailedAsNew(ds *appsv1.DaemonSet) bool {
-	return protect.PlacementOf(ds.Annotations).New && report.IsStalled(ds) && report.IsHalted(ds)
+	return protect.PlacementOf(ds.Annotations).New && report.IsHalted(ds) && report.IsStalled(ds)
 }
 
 // watchDaemonSet returns a DaemonSet as soon as it matches.

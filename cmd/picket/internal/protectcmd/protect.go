@@ -37,8 +37,8 @@ func NewProtectCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *c
 			Protect the DaemonSets of the fleet, including those that you create later.
 
 			An update of a protected DaemonSet reaches one host, then a tenth of the hosts, and then all others. If it fails, it is
-			rolled back. That applies to the pod template, its placement, its ConfigMaps and its Opaque Secrets. A new DaemonSet
-			starts in the same order. A DaemonSet's own annotations take precedence, and ` + protect.Annotation + `="false" exempts it.
+			rolled back. That applies to the pod template, its placement, its ConfigMaps and its Secrets. A new DaemonSet starts
+			in the same order. A DaemonSet's own annotations take precedence, and ` + protect.Annotation + `="false" exempts it.
 
 			Each canary compares its new pod with the old pod, and warns if the daemon sends much less, keeps logging errors or makes
 			another daemon fail. With --strict, such an anomaly holds the update until it has ended, or until you undo or promote the update.

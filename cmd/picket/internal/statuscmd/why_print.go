@@ -177,7 +177,7 @@ func printGroups(why *whyinfo.Why, now time.Time, out io.Writer) error {
 // printWaves prints the waves of an update in progress.
 func printWaves(why *whyinfo.Why, out io.Writer) error {
 	r := why.Rollout
-	restored := r.State == reasons.RolledBack && r.Updated == r.Desired // done waves would suggest that the failed revision has passed them
+	restored := r.State == reasons.RolledBack && r.RestoredPods() == r.Desired // done waves would suggest that the failed revision has passed them
 	if len(why.Waves) == 0 || restored || r.State == reasons.Complete || r.State == reasons.NoHosts {
 		return nil
 	}

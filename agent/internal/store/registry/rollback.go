@@ -5,36 +5,37 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/picketd/picket/agent/api"
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/revision"
 	"github.com/picketd/picket/internal/spec/restored"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
-// This file handles a rollback that has not helped.
+// This file writes a rollback, and handles one that has not helped.
+
+// RollBack stores the last good revision with its contents, and returns that update. No quota prevents it. The error is a revision.Refusal
+// if no revision is left to restore.
+func (m *Manager) RollBack(d *specs.Entry) (revisionmeta.Update, error) {
+	w, err := m.prepare(change{author: restored.ByRollback, object: d.Object, intent: revision.Rollback})
+	if err != nil {
+		return revisionmeta.Update{}, err
+	}
+	_, b, err := m.Written.Peek(w)
+	if err != nil {
+		return revisionmeta.Update{}, err
+	}
+	return *b.Update, m.commitWithSnapshots([]cluster.Write{w})
+}
 
 // ReturnToFailed stores the revision that a rollback has replaced, with its contents. Concurrent returns differ at most in their
 // protect.Placement, which a merge combines.
 func (m *Manager) ReturnToFailed(d *specs.Entry) error {
-	failed, err := specs.RevisionNamed(d.Revisions, d.Object.Annotations[revisionmeta.AnnotationFailed])
-	if err != nil {
-		return err
-	}
-	template, err := daemonset.Template(failed)
-	if err != nil {
-		return err
-	}
-	ds := d.Object.DeepCopy()
-	ds.Spec.Template = *template
-	delete(ds.Annotations, revisionmeta.AnnotationFailed)
-	delete(ds.Annotations, daemonset.AnnotationRolledBack)
-	api.Manage(d.Object, ds, restored.ByRollback)
-	w, err := m.prepare(change{author: restored.ByRollback, object: ds, undo: true, returns: true})
+	w, err := m.prepare(change{author: restored.ByRollback, object: d.Object, intent: revision.Return})
 	if err != nil {
 		return err
 	}
@@ -58,5 +59,3 @@ func (m *Manager) Skips(ds *appsv1.DaemonSet, ref manifest.Ref) bool {
 	}
 	return ref.Namespace == ds.Namespace && revisionmeta.Skips(d.Object, d.Revisions[len(d.Revisions)-1], revisionmeta.EntryOf(ref.Kind, ref.Name))
 }
-
-func (c change) isRollback() bool { return c.author == restored.ByRollback && c.undo && !c.returns }

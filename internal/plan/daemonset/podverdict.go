@@ -10,25 +10,25 @@ import (
 // This file decides whether the failure of a watched pod halts the update or fails the revision.
 
 // verdict is what a host has concluded about its watched pod. The numbers are sent and stored.
-type verdict uint8
+type podVerdict uint8
 
 const (
-	verdictNone      verdict = iota
-	verdictDisrupted         // the pod has recently restarted or become unready, once
-	verdictFailing           // the pod has failed, but too few other pods have
-	verdictHalted            // the update halts, and the host waits to see whether old pods fail too
-	verdictOutage            // old pods fail too, so the update halts without a rollback
-	verdictFailed            // the revision has failed
+	verdictNone      podVerdict = iota
+	verdictDisrupted            // the pod has recently restarted or become unready, once
+	verdictFailing              // the pod has failed, but too few other pods have
+	verdictHalted               // the update halts, and the host waits to see whether old pods fail too
+	verdictOutage               // old pods fail too, so the update halts without a rollback
+	verdictFailed               // the revision has failed
 )
 
 // isFailure reports whether the pod has failed, whatever that means for the update.
-func (v verdict) isFailure() bool { return v >= verdictFailing }
+func (v podVerdict) isFailure() bool { return v >= verdictFailing }
 
 // Halts reports whether the pod has failed in a way that halts the update to its revision.
-func (v verdict) Halts() bool { return v >= verdictHalted }
+func (v podVerdict) Halts() bool { return v >= verdictHalted }
 
 // allowsRollback reports whether a stuck host with this verdict blames the revision.
-func (v verdict) allowsRollback() bool { return v != verdictHalted && v != verdictOutage }
+func (v podVerdict) allowsRollback() bool { return v != verdictHalted && v != verdictOutage }
 
 const (
 	// outageDelay is how long a host waits for the statuses of old pods that failed together with its own pod.
@@ -131,7 +131,7 @@ func (a *attempt) setVerdictFields(s *Status) {
 	}
 	w := a.m.Watch
 	if !s.HasPod && a.haltsUpdate() {
-		s.OnlyConfig, s.Since = w.OnlyConfig, w.Changed
+		s.Since = w.Changed
 	}
 	if s.Stuck && s.Updated && a.isStuckInOutage() {
 		s.Verdict = verdictOutage
@@ -141,9 +141,6 @@ func (a *attempt) setVerdictFields(s *Status) {
 		return
 	}
 	s.Verdict = w.Verdict
-	if s.Updated && w.OnlyConfig {
-		s.OnlyConfig = true
-	}
 	if s.failedLate() && !s.Terminating {
 		s.Available, s.Since = false, w.Changed
 	}
