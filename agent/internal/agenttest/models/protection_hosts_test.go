@@ -91,8 +91,10 @@ func (m *protectionRun) endOutage() {
 	m.Logf("%s returns", h.name)
 	m.hostOff = nil
 	m.expect(waitSucceeds)
+	m.returning = h
 	m.startAgent(h)
 	m.await(5*time.Minute, "Ends: "+h.name+" catches up", func() bool { return m.isAtRest(m.lastGood()) })
+	m.returning = nil
 	m.pass(20 * time.Second)
 
 	m.checkAgreement(restingState{outcome: history.Complete})

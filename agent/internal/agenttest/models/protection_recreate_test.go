@@ -159,7 +159,7 @@ func (m *protectionRun) recreateDaemonSet(r recreation) {
 }
 
 // recreateRefused deletes the DaemonSet after the rollback of a version, and applies that version. No revision is left to roll back to,
-// so the other hosts have no pod until the user applies the last good version.
+// so the other hosts have no pod until the user applies the last good version, unless both writes have reached them together.
 func (m *protectionRun) recreateRefused(v protectedVersion, r recreation) {
 	m.situation = situationRefused
 	m.deleteDaemonSet(r)
@@ -170,7 +170,7 @@ func (m *protectionRun) recreateRefused(v protectedVersion, r recreation) {
 	m.awaitFailure()
 	m.pass(protectedSoak)
 	for _, h := range m.machines {
-		if h.id != "" && !m.attempt.canaries[h.name] {
+		if h.sees == v.protectedPod && !m.attempt.canaries[h.name] {
 			m.failf("Protected: %s runs %v, although the first revision has failed", h.name, h.sees)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -121,9 +123,11 @@ func (m *protectionRun) checkMessages() {
 		messages = append(messages, p.Message+" "+p.Command)
 	}
 
-	// A host that has just lost power does block an update, until the other hosts notice the outage.
+	// A host that has just lost power does block an update, until the other hosts notice the outage. So does a host whose status has
+	// arrived before the news of its return.
 	wrong := announcesFailureOrBlock
-	if m.hostOff != nil {
+	isUnnoticed := m.returning != nil && door.NodeReady(m.returning.name) != corev1.ConditionTrue
+	if m.hostOff != nil || isUnnoticed {
 		wrong = announcesFailure
 	}
 

@@ -34,6 +34,7 @@ type protectionRun struct {
 	situation   situation
 	secretLabel int               // the value of the Secret's label; 0 if it has none
 	hostOff     *protectedHost    // the host that is off during this step
+	returning   *protectedHost    // the host that was off, until it has caught up
 	frozen      map[string]string // by host: the container that must stay although no update runs; nil while pods may change
 
 	expected   expectation
@@ -214,7 +215,8 @@ func (m *protectionRun) observe(h *protectedHost) {
 func (m *protectionRun) checkForward(h *protectedHost, uid string, sees protectedPod) {
 	hasCompleted := slices.ContainsFunc(m.good, func(v protectedVersion) bool { return v.protectedPod == sees })
 	isOutdated := hasCompleted && !slices.Contains(m.written, sees)
-	if uid != h.pod && isOutdated {
+	isCatchingUp := h == m.returning // a host starts its pods before it reaches the fleet
+	if uid != h.pod && isOutdated && !isCatchingUp {
 		m.failf("Forward: %s has started %v, which is older than the last good version", h.name, sees)
 	}
 	h.pod = uid
