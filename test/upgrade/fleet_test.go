@@ -33,7 +33,14 @@ type fleet struct {
 
 func newFleet(t *testing.T, b build) *fleet {
 	t.Helper()
-	f := &fleet{Fleet: labtest.NewFleet(t, 3, lab.Options{Binaries: b.dir, Unraised: true, Labels: labelsOf, Log: t.Output()}), runs: map[*lab.Host]build{}}
+	return newFleetWith(t, b, nil)
+}
+
+// newFleetWith is newFleet with plain hosts, as lab.Options.NoDoor selects them.
+func newFleetWith(t *testing.T, b build, noDoor func(int) bool) *fleet {
+	t.Helper()
+	options := lab.Options{Binaries: b.dir, Unraised: true, Labels: labelsOf, NoDoor: noDoor, Log: t.Output()}
+	f := &fleet{Fleet: labtest.NewFleet(t, 3, options), runs: map[*lab.Host]build{}}
 	t.Cleanup(func() {
 		if t.Failed() {
 			f.keepLogs()
