@@ -98,7 +98,7 @@ func (m *Manager) AggregateStatus(d *specs.Entry) {
 	if d.Peers.ByHost == nil {
 		m.aggregateBuffer = nil
 	}
-	awaitLateHosts(d, statuses)
+	m.awaitLateHosts(d, statuses)
 	m.addBlockers(d, statuses)
 	d.Update = level12.Update(d.History.Update, statuses)
 
@@ -168,7 +168,7 @@ func (m *Manager) DecisiveStatuses(d *specs.Entry) []daemonset.Status {
 			}
 		}
 	}
-	awaitLateHosts(d, decisive)
+	m.awaitLateHosts(d, decisive)
 	return decisive
 }
 
@@ -179,7 +179,7 @@ func (m *Manager) StatusesOf(d *specs.Entry) []daemonset.Status {
 	for _, name := range names {
 		statuses = append(statuses, m.statusOf(d, name))
 	}
-	awaitLateHosts(d, statuses)
+	m.awaitLateHosts(d, statuses)
 	m.addBlockers(d, statuses)
 	return statuses
 }
@@ -199,7 +199,8 @@ func (m *Manager) lastStatus(d *specs.Entry, name string) daemonset.Status {
 			return daemonset.Status{Node: name, Unheard: true, Silent: "containerd does not answer on this host", SilentSince: m.hosts.Status.Since}
 		}
 		own := d.OwnStatus
-		own.Node, own.Late = name, m.isLate(d, own) // Node is empty until this host has planned
+		own.Node = name // it is empty until this host has planned
+		own.Late = m.isLate(d, own)
 		return own
 	}
 	kept, ok := d.Peers.ByHost[name]
@@ -224,7 +225,7 @@ func (m *Manager) peerStatus(d *specs.Entry, name string) (status daemonset.Stat
 
 // isLate reports whether a host is behind although it has had enough time.
 func (m *Manager) isLate(d *specs.Entry, status daemonset.Status) bool {
-	return isBehind(&status) && !m.Now().Before(lateAt(d))
+	return isBehind(&status) && !m.Now().Before(m.hostLateAt(d, status.Node))
 }
 
 // isBehind reports whether a host that is alive has not acknowledged the current version, or has no available pod.
@@ -239,13 +240,20 @@ func isBehind(s *daemonset.Status) bool {
 // lateAt returns when all hosts have had enough time to report on the DaemonSet's last change.
 func lateAt(d *specs.Entry) time.Time { return d.ChangedAt.Add(LateAfter) }
 
+// hostLateAt is lateAt for one host, which may have joined or returned since that change.
+func (m *Manager) hostLateAt(d *specs.Entry, name string) time.Time {
+	if since := m.hosts.Members[name].Since; name != m.Node.Name && since.After(d.ChangedAt) {
+		return since.Add(LateAfter)
+	}
+	return lateAt(d)
+}
+
 // awaitLateHosts requests a plan for when the hosts that are behind become late. statuses are results of statusOf.
-func awaitLateHosts(d *specs.Entry, statuses []daemonset.Status) {
+func (m *Manager) awaitLateHosts(d *specs.Entry, statuses []daemonset.Status) {
 	for i := range statuses {
 		s := &statuses[i]
 		if isBehind(s) && !s.Late {
-			d.WakeUpBy(lateAt(d))
-			return
+			d.WakeUpBy(m.hostLateAt(d, s.Node))
 		}
 	}
 }
