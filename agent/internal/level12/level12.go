@@ -152,7 +152,8 @@ func needsBit(v *daemonset.View, pods []daemonset.Pod, m daemonset.Memory) bool 
 	}
 	hasWorked := m.Proven == v.Revision && !m.Watch.Verdict.Halts()
 	isOutdated := func(pod daemonset.Pod) bool {
-		return pod.Revision == v.Revision && pod.Config != v.Config && !pod.Ended
+		isOfPredecessor := v.Update.Kind == revisionmeta.Replace && pod.Created.Before(v.DaemonSet.CreationTimestamp.Time)
+		return pod.Revision == v.Revision && pod.Config != v.Config && !pod.Ended && !isOfPredecessor
 	}
 	return hasWorked && slices.ContainsFunc(pods, isOutdated)
 }

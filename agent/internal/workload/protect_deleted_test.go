@@ -107,3 +107,25 @@ func TestAWithdrawalAfterARollbackLeavesNoCopy(t *testing.T) {
 		}
 	})
 }
+
+// The first revisions of both DaemonSets have the same hash, but other IDs for the Secret.
+func TestAHostThatMissesTheDeletionOfAReplacedDaemonSet(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withShape(t, "ss", func(f *shapedFleet) {
+		f.change(protectionStory{recreatesSecret: true, secretType: "example.com/login"})
+		f.tickFor(10)
+
+		canary := f.Hosts[1]
+		canary.Kill()
+		f.Must(f.door.Delete(objects.ResourceDaemonSets, "default", "web"))
+		f.tick()
+		f.change(protectionStory{secretType: "example.com/login"})
+		canary.Boot()
+
+		began := time.Now()
+		f.Must(f.awaitVerdict())
+		if took := time.Since(began); took > time.Minute {
+			f.T.Errorf("the wait ends after %s", took)
+		}
+	})
+}
