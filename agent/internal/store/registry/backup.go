@@ -78,7 +78,8 @@ func (m *Manager) isUnfinished(o backup.Object) bool {
 		return false
 	}
 	isLaterVersion := uint64(d.Object.Generation) != o.Generation
-	return isLaterVersion || !m.hasPassed(d)
+	isFinished := m.hasPassed(d) || d.Judgment.Current.IsComplete() // it may select no host
+	return isLaterVersion || !isFinished
 }
 
 func (m *Manager) backupProblems(withheld []cluster.Object) (problems []string) {
