@@ -500,3 +500,13 @@ func TestAChangePassesIfTheOnlyOtherHostHasJustGoneOff(t *testing.T) {
 		f.expect(protectionStories["a good change"])
 	})
 }
+
+func TestTheDoorReplacesTheOnlyOtherHostAsTheCanary(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	withShape(t, "ss", func(f *shapedFleet) {
+		f.Hosts[1].PowerCut()
+		f.selected = f.selected[:1]
+		f.change(protectionStories["a good change"])
+		f.Must(f.awaitVerdict())
+	})
+}

@@ -89,6 +89,10 @@ var pinnedProtections = []uint64{
 	400035, // the next canary has just lost power
 	400037, // an old pod needs longer to stop than the progress deadline
 	400070, // the only other host has just shut down
+	400068, // a host of the last wave has an old pod that stops slowly
+	401997, // the door has chosen the only other host as the canary, although it shuts down
+	400896, // a host joins, and has yet to acknowledge the change
+	400282, // a backup has a revision that selects no host
 	400053, // a refused template is deleted and applied again
 	400008, // all clients count the same pods after a rollback
 	400022, // an update is complete while a selected host is off

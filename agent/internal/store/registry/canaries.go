@@ -85,10 +85,12 @@ func (m *Manager) cachedNode(name string) *corev1.Node {
 // rankHosts returns all hosts, the best canary first. d is nil for a new DaemonSet. A canary of an unfinished update stays, even with a
 // broken pod: otherwise each correction would risk another host.
 func (m *Manager) rankHosts(d *specs.Entry, previous []string, atLowRisk map[string]bool) []string {
-	healthy, stays := map[string]bool{}, false
+	healthy, silent := map[string]bool{}, map[string]bool{}
+	stays := false
 	if d != nil {
 		for _, s := range m.progress.StatusesOf(d) {
 			healthy[s.Node] = s.Available && !s.Unstable
+			silent[s.Node] = s.Silent != ""
 		}
 		stays = m.keepsDefaults(d)
 	}
@@ -96,7 +98,7 @@ func (m *Manager) rankHosts(d *specs.Entry, previous []string, atLowRisk map[str
 	names := slices.Clone(m.hosts.MemberNames())
 	for _, name := range names {
 		n, wasCanary := m.hosts.Nodes[name], slices.Contains(previous, name)
-		isReachable := name == m.Node.Name || m.hosts.Members[name].Alive
+		isReachable := name == m.Node.Name || (m.hosts.Members[name].Alive && !silent[name])
 		for _, merit := range []bool{
 			isReachable, atLowRisk[name], wasCanary && stays, healthy[name], n != nil && !n.Ephemeral, n != nil && !n.Door, wasCanary,
 		} {

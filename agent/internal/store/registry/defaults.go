@@ -267,13 +267,25 @@ func (m *Manager) DefaultsTask() core.Task {
 	return core.Task{Due: &m.nextDefaultsCheck, Run: m.checkDefaults}
 }
 
+// isAsCurrentAsPossible reports whether this door has the versions that other hosts have. If the only other host is down, that wait would
+// last as long as its outage, and the door could not replace that host as the canary.
+func (m *Manager) isAsCurrentAsPossible() bool {
+	members := m.hosts.MemberNames()
+	isDown := func(name string) bool { return name != m.Node.Name && !m.hosts.Members[name].Alive }
+	if len(members) == 2 && slices.ContainsFunc(members, isDown) {
+		return m.Fleet.CatchUp.Has(cluster.InitialSync)
+	}
+	return m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync)
+}
+
 func (m *Manager) checkDefaults() {
 	m.nextDefaultsCheck = time.Time{}
 	if m.CheckWritable(core.AnyKey) != nil {
 		return
 	}
 	maps.DeleteFunc(m.updateEnds, func(name types.NamespacedName, _ updateEnd) bool { return m.specs.Entries[name] == nil })
-	defaults, isCurrent := m.defaultsAfter(nil), m.Fleet.CatchUp.Has(cluster.UpToDate, cluster.InitialSync)
+	defaults := m.defaultsAfter(nil)
+	isCurrent := m.isAsCurrentAsPossible()
 	for _, d := range m.specs.Entries {
 		if d.Object == nil || d.Job != nil {
 			continue
