@@ -102,6 +102,11 @@ func TestARollbackIsReportedUntilTheChangeIsCorrected(t *testing.T) {
 		"p2 fail p1":     false,
 		"p2 fail p3":     false,
 		"p2 fail -p p3":  false,
+
+		"p2 fail -p!":       true,
+		"p2 fail -p! p3":    false,
+		"p2 fail -p 10m p3": false,
+		"v2 fail -p! p3":    true,
 	} {
 		d := newDoor(t)
 		d.run(steps)

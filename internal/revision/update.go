@@ -145,7 +145,6 @@ func (w *write) describeChanges(before, after revisionmeta.Contents) string {
 // mark sets the annotations of the DaemonSet that report a rollback, and skipped contents.
 func (w *write) mark(u revisionmeta.Update) {
 	meta := &w.ds.ObjectMeta
-	hadSkipped := meta.Annotations[revisionmeta.AnnotationSkipped] != ""
 
 	switch {
 	case w.Intent == Rollback:
@@ -156,8 +155,8 @@ func (w *write) mark(u revisionmeta.Update) {
 		delete(meta.Annotations, daemonset.AnnotationRolledBack)
 		delete(meta.Annotations, revisionmeta.AnnotationFailed)
 		w.Manage(w.ds)
-	case w.Intent == Follow && hadSkipped && len(w.skipped) == 0 && len(w.Erase) == 0:
-		delete(meta.Annotations, revisionmeta.AnnotationFailed) // the user has corrected or reverted the change
+	case w.Intent == Follow && w.replacesFailedContents():
+		delete(meta.Annotations, revisionmeta.AnnotationFailed)
 	}
 
 	isUsersChange := w.beginsUpdate() && (w.Intent == Apply || w.Intent == Follow)
@@ -165,4 +164,15 @@ func (w *write) mark(u revisionmeta.Update) {
 		delete(meta.Annotations, daemonset.AnnotationRolledBack)
 	}
 	setAnnotation(meta, revisionmeta.AnnotationSkipped, w.skipped.String())
+}
+
+// replacesFailedContents reports whether the user has corrected or reverted the contents that a rollback has skipped. If those are erased,
+// the DaemonSet no longer lists them, but the failed revision shows that nothing else had changed.
+func (w *write) replacesFailedContents() bool {
+	if len(w.skipped) > 0 || len(w.Erase) > 0 {
+		return false
+	}
+	isFailed := func(r Revision) bool { return r.Hash() == w.ds.Annotations[revisionmeta.AnnotationFailed] }
+	hasFailedWithThisTemplate := w.findIn(w.stored.Revisions, isFailed).Object != nil
+	return len(w.stored.skipped()) > 0 || (w.beginsUpdate() && hasFailedWithThisTemplate)
 }
