@@ -2,10 +2,12 @@ package report
 
 import (
 	"fmt"
+	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -59,15 +61,20 @@ func IsStalled(ds *appsv1.DaemonSet) bool { return verdict.Of(ds).IsStalled() }
 // OutdatedConfig returns the problem of a daemon set that runs earlier contents of its ConfigMaps, if it does.
 func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
 	c := ConditionOf(ds, reasons.ConfigOutdated)
+	object := "ConfigMap"
+	if slices.ContainsFunc(manifest.ConfigRefs(ds), func(ref manifest.Ref) bool { return ref.Kind == manifest.KindSecret }) {
+		object = "ConfigMap or Secret"
+	}
+
 	p := Problem{
 		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: reasons.ConfigOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
-		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the ConfigMap or Secret",
+		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the " + object,
 	}
 	switch c.Reason {
 	case reasons.SecretDeleted:
 		p.Command = "picket apply -f FILE  # the manifest of the Secret"
 	case reasons.ConfigMapDeleted, reasons.ContentsNotRestored:
-		p.Command = "picket apply -f FILE  # the manifest of the ConfigMap or Secret"
+		p.Command = "picket apply -f FILE  # the manifest of the " + object
 	default:
 		p.Consequence = revisionmeta.HasFailed(ds) // the rollback has the same cause and the same fix
 	}
