@@ -139,13 +139,24 @@ func (m *protectionRun) createDaemonSet(v protectedVersion, r recreation) {
 // recreateDaemonSet deletes and applies the last good version.
 func (m *protectionRun) recreateDaemonSet(r recreation) {
 	v := m.lastGood()
+	var before []string
+	for _, h := range m.machines {
+		before = append(before, h.id)
+	}
+
 	m.deleteDaemonSet(r)
 	m.createDaemonSet(v, r)
 	m.expect(waitSucceeds)
 
 	if r.isReplacement() {
 		m.pass(settleTime) // the old pods stop
-		m.awaitCompletion(atOnce-settleTime, v)
+
+		// A host that gets both writes together keeps its pod, which then waits for its wave.
+		limit := atOnce - settleTime
+		if slices.ContainsFunc(m.machines, func(h *protectedHost) bool { return h.id != "" && slices.Contains(before, h.id) }) {
+			limit = 10 * time.Minute
+		}
+		m.awaitCompletion(limit, v)
 		return
 	}
 
