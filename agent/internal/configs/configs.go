@@ -108,7 +108,7 @@ func (t Transaction) MissingSnapshots(ds *appsv1.DaemonSet, history []*appsv1.Co
 		s = s.Shared()
 		stored, _ := t.Get(s.Key())
 		parent, _ := t.Get(s.BirthKey())
-		w, err := s.Write(data, parent.Version.Generation, stored.Version, author)
+		w, err := s.Write(data, parent.Version.Generation, stored.Version, author, t.Now)
 		if err != nil {
 			return nil, err
 		}

@@ -451,3 +451,30 @@ func TestAnUndoOfAConfigMapSurvivesAMerge(t *testing.T) {
 		}
 	})
 }
+
+// A plain host may still have the record of a snapshot, without its data, when a door has deleted the snapshot and writes it again.
+func TestASnapshotThatIsWrittenAgainHasAHigherVersion(t *testing.T) {
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
+		generationOfSnapshot := func() uint64 {
+			for _, o := range h.Loop.Store.All() {
+				if objects.IsSnapshotKey(o.Key) {
+					return o.Version.Generation
+				}
+			}
+			return 0
+		}
+		h.Apply(shipConfig("a") + webWithConfig("busybox:1", onConfig))
+		first := generationOfSnapshot()
+
+		h.DeleteWeb()
+		h.After(5 * time.Minute)
+		if generationOfSnapshot() != 0 {
+			t.Fatal("the snapshot was not deleted")
+		}
+
+		h.Apply(webWithConfig("busybox:1", onConfig))
+		if second := generationOfSnapshot(); second <= first {
+			t.Errorf("the generations are %d and %d", first, second)
+		}
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -113,13 +114,17 @@ func (s Snapshot) BirthKey() string {
 }
 
 // Write returns the write that stores the snapshot. For birth, see BirthKey. stored is the snapshot's present version, if any.
-func (s Snapshot) Write(data *corev1.ConfigMap, birth uint64, stored cluster.Version, author string) (cluster.Write, error) {
+//
+// The generation grows with the time, because a snapshot is deleted without a tombstone. A plain host may still have the record of an
+// earlier write without its data. If that record won, no host could send the data.
+func (s Snapshot) Write(data *corev1.ConfigMap, birth uint64, stored cluster.Version, author string, now time.Time) (cluster.Write, error) {
 	hash, err := hex.DecodeString(s.ID)
 	if err != nil || len(hash) != len(Content{}) {
 		return cluster.Write{}, fmt.Errorf("%q is not the ID of a snapshot", s.ID)
 	}
 	body, err := json.Marshal(corev1.ConfigMap{Data: data.Data, BinaryData: data.BinaryData})
-	version := cluster.Version{Generation: max(birth, stored.Generation+1), Hash: Content(hash)}
+	minutes := uint64(max(0, now.Unix()/60))
+	version := cluster.Version{Generation: max(birth, stored.Generation+1, minutes), Hash: Content(hash)}
 	return cluster.Write{Key: s.Key(), Body: body, Version: &version, Birth: birth, Author: author}, err
 }
 

@@ -50,7 +50,7 @@ func (m *Manager) restoreSnapshot(s objects.Snapshot, o backup.Object, after []c
 	s = s.Shared()
 	stored, _ := tx.Get(s.Key())
 	parent, _ := tx.Get(s.BirthKey())
-	return s.Write(data, parent.Version.Generation+1, stored.Version, o.Author)
+	return s.Write(data, parent.Version.Generation+1, stored.Version, o.Author, tx.Now)
 }
 
 // withoutDerived returns an object as another fleet would store it for the same manifests.
