@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// A value that a service takes from .env or from the environment is kept out of its file on purpose. If it looks like a credential, it
-// moves to a Secret. The other values stay in the DaemonSet, and a note lists them.
+// This file recognizes credentials. They move to a Secret. A value from .env or from the environment is kept out of the service's file on
+// purpose, so a note lists those that stay in the DaemonSet.
 
 var (
 	credentialName = regexp.MustCompile(`(?i)PASS(WORD|WD|PHRASE|$)|SECRET|TOKEN|CREDENTIAL|KEY(_|$)|_PWD$|(^|_)(PASS|PW|AUTH|DSN|WEBHOOK)(_|$)`)

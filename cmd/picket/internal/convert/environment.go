@@ -1,7 +1,6 @@
 package convert
 
 import (
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -11,13 +10,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// argumentPrefix begins the name of a variable that holds an argument with a credential.
-const argumentPrefix = "PICKET_ARG_"
-
 // convertProcess sets the variables and the command line, which can refer to variables that the conversion adds.
 func (c *converter) convertProcess() {
 	c.secretVariables = c.readEnvFiles()
 	fromFiles := maps.Clone(c.secretVariables)
+	for _, name := range slices.Sorted(maps.Keys(fromFiles)) {
+		if _, isOverridden := c.service.Environment[name]; !isOverridden {
+			c.warnOfIdentity("env_file", name, fromFiles[name])
+		}
+	}
+
 	c.convertEnvironment()
 	c.convertCommand()
 	c.warnOfShellVariables(fromFiles)
@@ -28,9 +30,7 @@ func (c *converter) convertProcess() {
 		return
 	}
 	secret := c.secret(c.name + "-env")
-	for _, name := range slices.Sorted(maps.Keys(c.secretVariables)) {
-		value := c.secretVariables[name]
-		c.warnOfIdentity("env_file", name, value)
+	for name, value := range c.secretVariables {
 		secret.Data[name] = []byte(value)
 	}
 	name := corev1.LocalObjectReference{Name: secret.Name}
@@ -51,15 +51,12 @@ func (c *converter) convertEnvironment() {
 
 func (c *converter) convertVariable(name, value string) {
 	variables := c.variablesOfPair(name, value)
-	isPassedOn := len(variables) == 0 && !c.written.HasAny(value, name+"="+value)
-	isHidden := isPassedOn || len(variables) > 0
-	if (isHidden && isCredential(name, value)) || credentialIn(name+"=", value, variables) != "" {
-		c.secretVariables[name] = value
+	if isCredential(name, value) || credentialIn(name+"=", value, variables) != "" {
+		c.hideVariable(name, value)
 		return
 	}
-	if isCredential(name, value) {
-		c.warn("%s: every user of the fleet can read %s. Move it to an env file, which becomes a Secret", c.spell("environment"), name)
-	}
+
+	isPassedOn := len(variables) == 0 && !c.written.HasAny(value, name+"="+value)
 	if isPassedOn && c.project.Environment[name] == value && !isSwitch(value) {
 		variables = types.Mapping{name: value}
 	}
@@ -92,43 +89,25 @@ func (c *converter) podWords(key string, words []string) (converted []string) {
 	previous := ""
 	for i, variables := range c.variablesOfWords(words) {
 		word := words[i]
-		if name := credentialIn(previous+" ", word, variables); name != "" {
-			converted = append(converted, c.hideArgument(name, word))
+		name := credentialIn(previous+" ", word, variables)
+		if name == "" && hasWrittenCredential(previous, word) {
+			name = nameOfArgument(previous, word)
+		}
+
+		if name != "" {
+			converted = append(converted, c.hideArgument(key, name, word))
 		} else {
 			converted = append(converted, c.podText(key, "an argument", word))
 			c.expose(key, word, variables)
-			c.warnOfWrittenCredential(key, previous, word)
 		}
 		previous = word
 	}
 	return converted
 }
 
-func (c *converter) warnOfWrittenCredential(key, previous, word string) {
-	if hasWrittenCredential(previous, word) {
-		c.warn("%s: every user of the fleet can read the password in the arguments. Pass it in an env file, or as ${NAME} from the "+
-			"file .env of a compose project", c.spell(key))
-	}
-}
-
-var flagName = regexp.MustCompile(`^--?[\w.-]+=`)
-
-// hideArgument moves an argument to the Secret, except for the name of its flag, and returns the argument that refers to it.
-func (c *converter) hideArgument(credential, word string) string {
-	flag := flagName.FindString(word)
-	value, name := word[len(flag):], argumentPrefix+credential
-	for n := 2; c.secretVariables[name] != "" && c.secretVariables[name] != value; n++ {
-		name = fmt.Sprint(argumentPrefix, credential, "_", n)
-	}
-	c.secretVariables[name] = value
-	return flag + "$(" + name + ")"
-}
-
 // podText returns the text of a variable or an argument as a pod needs it. subject names the text in a warning.
 func (c *converter) podText(key, subject, text string) string {
-	parts := nodeTemplate.Split(text, -1)
-	c.warnOfIdentity(key, subject, strings.Join(parts, " "))
-	c.usesNodeName = c.usesNodeName || len(parts) > 1
+	parts := c.splitAtHostName(key, subject, text)
 	for i, part := range parts {
 		parts[i] = literal(part)
 		if i < len(parts)-1 && strings.HasSuffix(part, "$") {
@@ -136,6 +115,14 @@ func (c *converter) podText(key, subject, text string) string {
 		}
 	}
 	return strings.Join(parts, "$("+nodeNameVariable+")")
+}
+
+// splitAtHostName returns the parts of a text between which each host puts its name.
+func (c *converter) splitAtHostName(key, subject, text string) []string {
+	parts := nodeTemplate.Split(text, -1)
+	c.warnOfIdentity(key, subject, strings.Join(parts, " "))
+	c.usesNodeName = c.usesNodeName || len(parts) > 1
+	return parts
 }
 
 // literal escapes what a pod would expand: $(NAME) and $$.

@@ -96,9 +96,9 @@ func (r *Result) markConfidential(path string) {
 	}
 }
 
-// isConfidential reports whether the project may keep passwords in a file: it is an env file, the file of a secret, or a file of Git.
+// isConfidential reports whether the project may keep passwords in a file: it is private, an env file, the file of a secret, or a file of Git.
 func (c *converter) isConfidential(file localFile) bool {
-	if confidentialPath.MatchString(filepath.ToSlash(file.source)) {
+	if file.private || confidentialPath.MatchString(filepath.ToSlash(file.source)) {
 		return true
 	}
 	info, err := os.Stat(c.localPath(file.source))
@@ -126,7 +126,7 @@ func (c *converter) mountFile(mount corev1.VolumeMount, source string) error {
 		return err
 	}
 	store := c.store(c.name, c.isConfidential(file))
-	mount.SubPath = c.storeFile(store, file)
+	mount.SubPath = putFile(store, file.name, file.content)
 	c.mount(mount, store.subject(), store.volume(nil, file.mode, nil))
 	return nil
 }
@@ -140,22 +140,13 @@ func (c *converter) mountDirectory(mount corev1.VolumeMount, source string) erro
 	store := c.store(unusedName(c.name+"-"+subject, func(name string) bool { return c.hasStore(name, isConfidential) }), isConfidential)
 	var items []corev1.KeyToPath
 	for _, file := range files {
-		items = append(items, corev1.KeyToPath{Key: c.storeFile(store, file), Path: file.name, Mode: file.mode})
+		items = append(items, corev1.KeyToPath{Key: putFile(store, file.name, file.content), Path: file.name, Mode: file.mode})
 	}
 	if !slices.ContainsFunc(items, func(i corev1.KeyToPath) bool { return i.Key != i.Path || i.Mode != nil }) {
 		items = nil
 	}
 	c.mount(mount, subject, store.volume(items, nil, nil))
 	return nil
-}
-
-// storeFile copies a file into a store, and returns its key.
-func (c *converter) storeFile(store fileStore, file localFile) string {
-	if _, isPublic := store.(configStore); isPublic && file.private {
-		c.warn("%s is private here, but every user of the fleet can read a ConfigMap, and the copy has the mode 0644. For a Secret, use "+
-			"the key secrets of a compose file, with a mode", file.source)
-	}
-	return putFile(store, file.name, file.content)
 }
 
 // mountDeclared mounts an item of the keys configs and secrets.

@@ -3,6 +3,7 @@ package createcmd
 import (
 	"encoding/base64"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -48,6 +49,53 @@ func TestPasswordsOfTheEnvironmentBecomeSecrets(t *testing.T) {
 	}
 }
 
+func TestWrittenPasswordsBecomeSecrets(t *testing.T) {
+	for line, want := range map[string]string{
+		"-e DD_API_KEY=pw-one i":                            "DD_API_KEY: cHctb25l",
+		"-e URL=https://u:pw-one@a.example i":               "secretRef",
+		"-e API_KEY=pw-one/{{.Node.Hostname}} i":            "value: $(PICKET_ARG_API_KEY)$(PICKET_NODE_NAME)",
+		"-e a:KEY=pw-one i":                                 "value: $(PICKET_ARG_A_KEY)",
+		"i --db.password=pw-one":                            "- --db.password=$(PICKET_ARG_DB_PASSWORD)",
+		"i --token pw-one --token pw-two":                   "- $(PICKET_ARG_TOKEN)\n        - --token\n        - $(PICKET_ARG_TOKEN_2)",
+		"i https://u:pw-one@a.example":                      "- $(PICKET_ARG_URL)",
+		"i --to=https://u:pw-one@{{.Node.Hostname}}/push":   "- --to=$(PICKET_ARG_TO)$(PICKET_NODE_NAME)$(PICKET_ARG_TO_2)",
+		"-e KEY_FILE=/key -e USE_TOKEN=true i --token-file": "value: /key",
+	} {
+		got, advice, err := convertIn(t, nil, strings.Fields("d "+line)...)
+		if err != nil || !strings.Contains(got, want) || strings.Contains(publicPart(got)+advice, "pw-") || strings.Contains(advice, "can read") {
+			t.Errorf("%s: want %s, and no readable password: %v\n%s%s", line, want, err, advice, got)
+		}
+	}
+}
+
+func TestAPrivateFileBecomesASecret(t *testing.T) {
+	dir := t.TempDir()
+	for name, mode := range map[string]os.FileMode{"tls.key": 0o600, "tls.crt": 0o644} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("text-of-"+name), mode); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const declaration = "\nconfigs: {key: {file: tls.key}}"
+
+	for keys, isCertificatePublic := range map[string]bool{
+		`volumes: ["./tls.key:/key:ro", "./tls.crt:/crt:ro"]`: true,
+		`volumes: [".:/tls:ro"]`:                              false,
+		`configs: [key]`:                                      false,
+	} {
+		path := filepath.Join(dir, "compose.yaml")
+		if err := os.WriteFile(path, []byte("name: p\nservices:\n  a:\n    image: i\n    "+keys+declaration), 0o644); err != nil {
+			t.Fatal(err)
+		}
+
+		got, advice, err := convertIn(t, nil, "--from-compose="+path)
+		hasKey := strings.Contains(got, base64.StdEncoding.EncodeToString([]byte("text-of-tls.key")))
+		public := publicPart(got)
+		if err != nil || !hasKey || strings.Contains(public, "text-of-tls.key") || strings.Contains(public, "text-of-tls.crt") != isCertificatePublic {
+			t.Errorf("%s: %v\n%s%s", keys, err, advice, got)
+		}
+	}
+}
+
 // Otherwise a viewer could infer the password, and the other service would get it.
 func TestAWordThatEqualsAPasswordStays(t *testing.T) {
 	const file = `services:
@@ -77,8 +125,6 @@ func TestDifferencesAreReported(t *testing.T) {
 		`hostname: web-01`:                            "all hosts are named web-01",
 		`environment: ["N={{.Task.Slot}}"]`:           "N has {{.Task.Slot}}, which every host gets as text",
 		`environment: ["L=${LEVEL}"]`:                 "can read the values of these variables: LEVEL.",
-		`command: [--token=abc]`:                      "can read the password in the arguments",
-		`command: [--to, "https://u:abc@a.example"]`:  "can read the password in the arguments",
 		`labels: {a: "${DB_PASS}"}`:                   "can read the value of DB_PASS",
 		`healthcheck: {test: "check ${DB_PASS}"}`:     "can read the value of DB_PASS",
 		`command: [$$LEVEL]` + "\n    env_file: .env": "no shell expands $LEVEL",

@@ -28,7 +28,7 @@ const (
 
 After NAME come the flags, the image and the arguments of docker run. The flags of this command come before the image. Where both have a flag, as with -v and --user, it is Docker's after NAME.
 
-A file that is mounted by a relative path becomes a ConfigMap, and an env file becomes a Secret. An absolute path is a path on each host. A setting that cannot be converted is an error that names the alternative.
+A file that is mounted by a relative path becomes a ConfigMap. Passwords, env files and private files become a Secret. An absolute path is a path on each host. A setting that cannot be converted is an error that names the alternative.
 
 With the image localhost/picket-host, the arguments are a program that is installed on the hosts.`
 	example = `  # Run node-exporter on every host

@@ -222,7 +222,7 @@ jobs: {d: {image: i, triggers: {manual: true}}}`
 	files := map[string]string{"compose.yaml": strings.Replace(file, "HOSTNAME", name, 1), "compose.override.yml": "", "env": "A=1", "a.conf": "a"}
 	_, advice, err := convertIn(t, files, "--from-compose=compose.yaml")
 	want := []string{
-		"names of services", "any order", "read API_KEY", `"UNSET_X" variable is not set`, "UNSET_Y is not set", "service c is left out",
+		"names of services", "any order", `"UNSET_X" variable is not set`, "UNSET_Y is not set", "service c is left out",
 		"compose.override.yml is not read", "/a is read-only", "has a Secret", "jobs.d is left out",
 	}
 	if name != "localhost" {

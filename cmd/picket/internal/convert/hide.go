@@ -1,0 +1,67 @@
+package convert
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// This file moves the credentials among the variables and arguments of a service into its Secret.
+
+// argumentPrefix begins the name of a variable that holds an argument with a credential, or a part of a value.
+const argumentPrefix = "PICKET_ARG_"
+
+var (
+	flagName      = regexp.MustCompile(`^--?[\w.-]+=`)
+	bareFlag      = regexp.MustCompile(`^--?[\w.-]+$`)
+	notInVariable = regexp.MustCompile(`\W+`)
+)
+
+// hideVariable moves a variable to the Secret. If it differs for each host, or its name is no key of a Secret, only its value moves.
+func (c *converter) hideVariable(name, value string) {
+	if nodeTemplate.MatchString(value) || notInKey.MatchString(name) {
+		c.container.Env = append(c.container.Env, corev1.EnvVar{Name: name, Value: c.hideText("environment", name, variableName(name), value)})
+		return
+	}
+	c.warnOfIdentity("environment", name, value)
+	c.secretVariables[name] = value
+}
+
+// hideArgument moves an argument to the Secret, except for the name of its flag, and returns the argument that refers to it.
+func (c *converter) hideArgument(key, credential, word string) string {
+	flag := flagName.FindString(word)
+	return flag + c.hideText(key, "an argument", credential, word[len(flag):])
+}
+
+// hideText is podText for a text with a credential. The result has only references: to the Secret, and to the name of the host.
+func (c *converter) hideText(key, subject, credential, text string) string {
+	parts := c.splitAtHostName(key, subject, text)
+	for i, part := range parts {
+		if part != "" {
+			parts[i] = "$(" + c.addSecretVariable(credential, part) + ")"
+		}
+	}
+	return strings.Join(parts, "$("+nodeNameVariable+")")
+}
+
+// addSecretVariable stores a value under a name that no other value has, and returns that name.
+func (c *converter) addSecretVariable(credential, value string) string {
+	name := argumentPrefix + credential
+	for n := 2; c.secretVariables[name] != "" && c.secretVariables[name] != value; n++ {
+		name = fmt.Sprint(argumentPrefix, credential, "_", n)
+	}
+	c.secretVariables[name] = value
+	return name
+}
+
+// nameOfArgument names a credential that is written in an argument after its flag. previous is the argument before it.
+func nameOfArgument(previous, word string) string {
+	return variableName(cmp.Or(flagName.FindString(word), bareFlag.FindString(previous), "URL"))
+}
+
+func variableName(text string) string {
+	return strings.Trim(notInVariable.ReplaceAllString(strings.ToUpper(text), "_"), "_")
+}
