@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	cgroups "github.com/containerd/cgroups/v3"
+	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
 	"github.com/picketd/picket/runtime"
@@ -66,12 +68,18 @@ func TestLimits(t *testing.T) {
 	c := h.shell(h.newPod(), "web", "sleep 1000")
 	c.Resources = runtime.Resources{
 		CPUShares: 512, CPUQuota: 50000, CPUPeriod: 100000, MemoryLimit: 64 << 20, OOMScoreAdj: 900, HugepageLimits: map[string]uint64{"2MB": 0},
+		Pids: 50,
 	}
+	c.Rlimits = []specs.POSIXRlimit{{Type: "RLIMIT_NOFILE", Soft: 100, Hard: 200}}
 	h.start(c)
+	if data, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", h.status(c.ID).Pid)); err != nil || !regexp.MustCompile(`open files +100 +200 `).Match(data) {
+		t.Errorf("the limits are %s, %v", data, err)
+	}
 	for _, f := range []struct{ v1, v2, want1, want2 string }{
 		{"cpu/cpu.shares", "cpu.weight", "512", "20|59"}, // of runc before and since 1.3.2
 		{"cpu/cpu.cfs_quota_us", "cpu.max", "50000", "50000 100000"},
 		{"memory/memory.limit_in_bytes", "memory.max", "67108864", "67108864"},
+		{"pids/pids.max", "pids.max", "50", "50"},
 	} {
 		want := f.want1
 		if unified {

@@ -84,7 +84,7 @@ func (b *specBuilder) specProcess(ctx context.Context, s *oci.Spec, c ContainerC
 	}
 	p.Cwd = cmp.Or(c.WorkingDir, img.Config.WorkingDir, "/")
 	p.Terminal = c.TTY
-	p.Rlimits = nil // the process inherits containerd's
+	p.Rlimits = c.Rlimits // in place of the default spec's
 	score := b.oomFloor.Clamp(c.Resources.OOMScoreAdj, b.cfg.Log)
 	p.OOMScoreAdj = &score
 	var err error

@@ -83,7 +83,9 @@ type ContainerConfig struct {
 
 	Mounts    []Mount
 	Resources Resources
-	Security  Security
+	// Rlimits replace the limits that the processes would inherit from containerd.
+	Rlimits  []specs.POSIXRlimit
+	Security Security
 	// LogPath is the file that picket-logger writes, "" for none.
 	LogPath string
 }

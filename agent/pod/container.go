@@ -144,11 +144,21 @@ func (r resolver) containerConfig(a action) (runtime.ContainerConfig, error) {
 	if err != nil {
 		return runtime.ContainerConfig{}, err
 	}
+	resources := containerResources(r.pod, spec, r.host.Allocatable)
+	resources.Pids, err = dockerlike.PidsLimit(r.pod.Annotations)
+	if err != nil {
+		return runtime.ContainerConfig{}, configError("%s: %w", dockerlike.AnnotationPidsLimit, err)
+	}
+	rlimits, err := processLimits(r.pod)
+	if err != nil {
+		return runtime.ContainerConfig{}, err
+	}
+
 	return runtime.ContainerConfig{
 		ID: a.id, Pod: podConfig(r.pod, r.host), Name: cmp.Or(a.name, spec.Name), Attempt: a.attempt, Labels: r.containerLabels(a), Image: a.ref.Ref,
 		Command: expandAll(spec.Command, env), Args: expandAll(spec.Args, env), Env: env.list(), WorkingDir: spec.WorkingDir,
 		TTY: spec.TTY, Stdin: spec.Stdin, Target: a.target, RuntimeHandler: handler,
-		Resources: containerResources(r.pod, spec, r.host.Allocatable), Security: sec,
+		Resources: resources, Rlimits: rlimits, Security: sec,
 	}, nil
 }
 

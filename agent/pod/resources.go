@@ -6,12 +6,14 @@ import (
 	"slices"
 	"strings"
 
+	specs "github.com/opencontainers/runtime-spec/specs-go"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/kubectl/pkg/util/qos"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
@@ -32,6 +34,18 @@ func containerResources(pod *corev1.Pod, c *corev1.Container, allocatable corev1
 		r.OOMScoreAdj = min(r.OOMScoreAdj, 0)
 	}
 	return r
+}
+
+// processLimits returns the rlimits of a pod's containers.
+func processLimits(pod *corev1.Pod) (rlimits []specs.POSIXRlimit, _ error) {
+	ulimits, err := dockerlike.Ulimits(pod.Annotations)
+	if err != nil {
+		return nil, configError("%s: %w", dockerlike.AnnotationUlimits, err)
+	}
+	for _, u := range ulimits { // -1 becomes RLIM_INFINITY
+		rlimits = append(rlimits, specs.POSIXRlimit{Type: "RLIMIT_" + strings.ToUpper(u.Name), Soft: uint64(u.Soft), Hard: uint64(u.Hard)})
+	}
+	return rlimits, nil
 }
 
 func isZero(list corev1.ResourceList, name corev1.ResourceName) bool {

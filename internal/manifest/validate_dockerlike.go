@@ -19,6 +19,12 @@ func validateDockerLike(annotations map[string]string, spec *corev1.PodSpec, pat
 	if value, given := annotations[dockerlike.AnnotationCgroupNamespace]; given && !dockerlike.HasHostCgroupNamespace(annotations) {
 		errs = append(errs, field.NotSupported(path.Key(dockerlike.AnnotationCgroupNamespace), value, []string{dockerlike.HostNamespace}))
 	}
+	if _, err := dockerlike.Ulimits(annotations); err != nil {
+		errs = append(errs, field.Invalid(path.Key(dockerlike.AnnotationUlimits), annotations[dockerlike.AnnotationUlimits], err.Error()))
+	}
+	if _, err := dockerlike.PidsLimit(annotations); err != nil {
+		errs = append(errs, field.Invalid(path.Key(dockerlike.AnnotationPidsLimit), annotations[dockerlike.AnnotationPidsLimit], err.Error()))
+	}
 	for _, name := range dockerlike.TmpfsVolumes(annotations) {
 		at := path.Key(dockerlike.AnnotationTmpfs)
 		if dir := volumeNamed(spec, name).EmptyDir; dir == nil || dir.Medium != corev1.StorageMediumMemory {

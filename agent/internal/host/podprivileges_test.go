@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,18 +14,20 @@ import (
 	"github.com/picketd/picket/agent/internal/cache"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/dockerlike"
 )
 
-// annotateAsEarlierRelease saves the record that release 1.1.0 writes when a user annotates the only pod.
+// annotateAsEarlierRelease saves the record that an earlier release writes when a user annotates the only pod.
 func annotateAsEarlierRelease(h *agenttest.Host, key, value string) {
 	h.T.Helper()
 	uid := h.OnlyPod().UID
 	agenttest.MustSucceed(h.T, h.Do(func() error {
 		set := h.Loop.LocalPods.Pods
 		record := set.ByUID[uid].Record
-		record.Pod, record.Labelled, record.Vetted = record.Pod.DeepCopy(), true, false
+		record.Pod, record.Labelled = record.Pod.DeepCopy(), true
+		record.Vetted, record.VettedLimits = slices.Contains(dockerlike.Limits, key), false // 1.4.0 protects the other annotations
 		metav1.SetMetaDataAnnotation(&record.Pod.ObjectMeta, key, value)
 		return set.Records.Save(record, false)
 	}))
@@ -98,6 +101,34 @@ func TestPodWithoutATemplateKeepsOnlyTheDevicesOfAnAdmin(t *testing.T) {
 		h.Boot()
 		if got, want := privilegesAfterACrash(h), "[] false"; got != want {
 			t.Errorf("after an earlier release's annotation, the container gets %s, want %s", got, want)
+		}
+	})
+}
+
+func TestAnOperatorsLimitsAreIgnoredAfterAnUpgrade(t *testing.T) {
+	agenttest.WithHost(t, func(t *testing.T, h *agenttest.Host) {
+		h.Apply(webWithLimits)
+		h.After(time.Minute)
+		annotateAsEarlierRelease(h, dockerlike.AnnotationUlimits, "rtprio=99")
+		h.Stop()
+		h.Boot()
+
+		h.CrashContainer(h.Running()[0].Name)
+		h.After(time.Minute)
+		config := h.Fake.Config(h.Running()[0].ID)
+		if got, want := fmt.Sprint(config.Rlimits, config.Resources.Pids), "[{RLIMIT_NOFILE 2000 1000}] 50"; got != want {
+			t.Errorf("the container gets %s, want %s", got, want)
+		}
+	})
+}
+
+var webWithLimits = strings.Replace(agenttest.WebOf("busybox:1", ""), "{labels: {app: web}}",
+	`{labels: {app: web}, annotations: {picket.io/ulimits: "nofile=1000:2000", picket.io/pids-limit: "50"}}`, 1)
+
+func TestLimitsNeedAFinishedUpgrade(t *testing.T) {
+	agenttest.WithFleetAt(t, fleetlevel.Previous, 1, func(t *testing.T, f *agenttest.Fleet) {
+		if err := f.Hosts[0].TryApply(webWithLimits); err == nil || !strings.Contains(err.Error(), "picket finish-upgrade") {
+			t.Errorf("got %v, want a refusal", err)
 		}
 	})
 }

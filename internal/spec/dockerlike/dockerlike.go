@@ -27,7 +27,7 @@ var (
 	// Privileges are the annotations that give access to the host.
 	Privileges = []string{AnnotationDevices, AnnotationCgroupNamespace}
 	// Annotations are all annotations of this package.
-	Annotations = append([]string{AnnotationTmpfs, AnnotationMustExist}, Privileges...)
+	Annotations = slices.Concat([]string{AnnotationTmpfs, AnnotationMustExist}, Privileges, Limits)
 )
 
 // Differing returns the annotations of this package that differ between two pods. An empty value differs from none.

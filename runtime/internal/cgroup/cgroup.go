@@ -46,6 +46,7 @@ type Limits struct {
 	CPUQuota       int64  // microseconds per CPUPeriod
 	CPUPeriod      uint64
 	MemoryLimit    int64 // bytes
+	Pids           int64 // processes and threads; only of a container
 	OOMScoreAdj    int
 	HugepageLimits map[string]uint64 // "2MB" -> bytes
 }
@@ -235,6 +236,9 @@ func (c Host) Apply(l *specs.Linux, limits Limits) {
 		if c.swap && !c.Unified { // the limit of memory and swap together: no swap is left
 			l.Resources.Memory.Swap = &limits.MemoryLimit
 		}
+	}
+	if limits.Pids > 0 {
+		l.Resources.Pids = &specs.LinuxPids{Limit: &limits.Pids}
 	}
 	for _, size := range c.hugepages { // sizes that the container does not request are limited to 0
 		l.Resources.HugepageLimits = append(l.Resources.HugepageLimits, specs.LinuxHugepageLimit{Pagesize: size, Limit: limits.HugepageLimits[size]})

@@ -12,6 +12,8 @@ services:
     working_dir: /tmp
     labels: {a: b}
     logging: {driver: json-file, options: {max-size: 1m}}
+    ulimits: {core: 0, nofile: {soft: 1000, hard: 2000}}
+    pids_limit: 50
     stop_signal: SIGINT
     stop_grace_period: 1s
     command: one 'two three' $$HOME $$(HOME) ${FROM_DOTENV} ${UNSET:-default}
@@ -73,7 +75,7 @@ services:
     cpu_period: 100000
   deployed:
     <<: *probe
-    deploy: {resources: {limits: {cpus: "0.25", memory: 48M}, reservations: {cpus: "0.1", memory: 16M}}}
+    deploy: {resources: {limits: {cpus: "0.25", memory: 48M, pids: 60}, reservations: {cpus: "0.1", memory: 16M}}}
   mounts:
     <<: *probe
     command: [/etc/one.conf, /etc/conf.d, /owned, /slave, /memory, /a, /declared, /run/secrets/password]

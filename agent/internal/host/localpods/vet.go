@@ -2,6 +2,7 @@ package localpods
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -17,14 +18,17 @@ import (
 	"github.com/picketd/picket/internal/spec/dockerlike"
 )
 
-// vetAnnotations resets the annotations that only an admin may set, on a pod that a user has annotated under an earlier release. Up to
-// 1.1.0 they had no effect, and an operator could set them. It must be called before the pod gets its worker.
+// vetAnnotations resets the annotations that only an admin may set, on a pod that a user has annotated under an earlier release. They had
+// no effect there, and an operator could set them. It must be called before the pod gets its worker.
 func (m *Manager) vetAnnotations(h *pods.Pod) {
-	if !h.Labelled || h.Vetted {
+	if !h.Labelled || h.VettedLimits {
 		return
 	}
 	vetted, trusted := h.Pod.DeepCopy(), m.annotationsOfTemplate(h.Pod)
 	changed := dockerlike.Differing(vetted.Annotations, trusted)
+	if h.Vetted {
+		changed = slices.DeleteFunc(changed, func(key string) bool { return !slices.Contains(dockerlike.Limits, key) })
+	}
 	if len(changed) == 0 {
 		return
 	}

@@ -38,8 +38,10 @@ type Record struct {
 	Retired bool `json:"retired,omitempty"`
 	// Labelled is set when a user gave the pod labels or annotations that its template does not have.
 	Labelled bool `json:"labelled,omitempty"`
-	// Vetted is set if no earlier release has let a user change the pod's annotations. Older releases drop it when they save the record.
-	Vetted bool `json:"vetted,omitempty"`
+	// Vetted is set if no release up to 1.2.0 has let a user change the pod's annotations, and VettedLimits if none up to 1.4.0 has. Older
+	// releases drop them when they save the record.
+	Vetted       bool `json:"vetted,omitempty"`
+	VettedLimits bool `json:"vettedLimits,omitempty"`
 	// Kept is set if the pod is older than the last change of its DaemonSet, which did not change the pod. SeenConfig is the
 	// daemonset.View.Config that this refers to, if the DaemonSet has overrides. Older releases ignore both.
 	Kept       bool   `json:"kept,omitempty"`

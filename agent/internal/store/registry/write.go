@@ -216,6 +216,12 @@ func (m *Manager) prepare(c change) (cluster.Write, error) {
 		}
 	}
 
+	if c.intent == revision.Apply {
+		if err := checkLevel(m.Fleet.Level(), object, was); err != nil {
+			return cluster.Write{}, err
+		}
+	}
+
 	if ds, ok := object.(*appsv1.DaemonSet); ok {
 		var next revision.Result
 		next, err = m.nextRevision(history, ds, c)

@@ -14,7 +14,6 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/utils/ptr"
@@ -74,6 +73,8 @@ func (r *Result) addService(from source, service types.ServiceConfig) {
 	c.convertLifecycle()
 	c.convertHealthCheck()
 	c.convertResources()
+	c.convertUlimits()
+	c.convertPidsLimit()
 	c.convertSecurity()
 	c.convertNamespaces()
 	c.convertNetwork()
@@ -188,34 +189,4 @@ func (c *converter) convertLifecycle() {
 
 func seconds(d types.Duration) int32 {
 	return int32(min(math.Ceil(time.Duration(d).Seconds()), math.MaxInt32))
-}
-
-func (c *converter) convertResources() {
-	const defaultPeriod, sharesPerCPU = 100_000, 1024
-	s := c.service
-	deployed := ptr.Deref(s.Deploy, types.DeployConfig{}).Resources
-	limits, reserved := ptr.Deref(deployed.Limits, types.Resource{}), ptr.Deref(deployed.Reservations, types.Resource{})
-	memory := cmp.Or(limits.MemoryBytes, s.MemLimit)
-	cpus := cmp.Or(float64(limits.NanoCPUs), float64(s.CPUS), float64(s.CPUQuota)/float64(cmp.Or(s.CPUPeriod, defaultPeriod)))
-	shares := cmp.Or(float64(reserved.NanoCPUs), float64(s.CPUShares)/sharesPerCPU)
-	if cpus > 0 && shares > cpus {
-		c.refuse("cpu_shares", "%d shares reserve a CPU, and a pod cannot reserve more than its limit; use at most %.0f", sharesPerCPU, cpus*sharesPerCPU)
-	}
-	if s.MemSwapLimit != 0 && s.MemSwapLimit != memory {
-		c.refuse("memswap_limit", "a pod with a memory limit does not swap; remove it, or raise the memory limit")
-	}
-	c.container.Resources = corev1.ResourceRequirements{
-		Limits: resourceList(cpus, memory), Requests: resourceList(shares, cmp.Or(reserved.MemoryBytes, s.MemReservation)),
-	}
-}
-
-func resourceList(cpus float64, memory types.UnitBytes) corev1.ResourceList {
-	list := corev1.ResourceList{}
-	if cpus > 0 {
-		list[corev1.ResourceCPU] = *resource.NewMilliQuantity(int64(math.Round(cpus*1000)), resource.DecimalSI)
-	}
-	if memory > 0 {
-		list[corev1.ResourceMemory] = *resource.NewQuantity(int64(memory), resource.BinarySI)
-	}
-	return list
 }

@@ -86,7 +86,7 @@ func (c *converter) checkPair(setting, key, value string) {
 	c.expose(setting, value, c.variablesOfPair(key, value))
 	switch {
 	case slices.Contains(dockerlike.Annotations, key): // they give access to the host, which must show in the service's own settings
-		c.refuse(setting, "remove %s, and use the setting devices, cgroup, tmpfs or volumes", key)
+		c.refuse(setting, "remove %s, and use the setting devices, cgroup, tmpfs, volumes, ulimits or pids_limit", key)
 	case len(validation.IsQualifiedName(key)) > 0:
 		c.refuse(setting, "rename %q: a key has at most 63 letters, digits, dots, hyphens and underscores", key)
 	}

@@ -13,6 +13,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/docker/cli/opts"
 	"github.com/spf13/pflag"
+
+	"github.com/picketd/picket/internal/spec/dockerlike"
 )
 
 // RunLine is a command line of docker run, as a compose service.
@@ -254,6 +256,16 @@ func (l *RunLine) addResourceFlags() {
 		nano, err := opts.ParseCPUs(value)
 		return float32(float64(nano) / 1e9), err
 	}))
+	l.add("pids-limit", "pids_limit", parsed(&s.PidsLimit, parseInt))
+
+	s.Ulimits = map[string]*types.UlimitsConfig{}
+	l.add("ulimit", "ulimits", func(value string) error {
+		u, err := dockerlike.ParseUlimit(value)
+		if err == nil {
+			s.Ulimits[u.Name] = &types.UlimitsConfig{Soft: int(u.Soft), Hard: int(u.Hard)}
+		}
+		return err
+	})
 }
 
 func (l *RunLine) addNetworkFlags() {

@@ -21,6 +21,7 @@ var converted = strings.Fields(`image pull_policy platform runtime entrypoint co
 	healthcheck.disable
 	user group_add privileged cap_add cap_drop read_only security_opt sysctls pid ipc uts cgroup userns_mode
 	mem_limit mem_reservation memswap_limit cpus cpu_shares cpu_quota cpu_period
+	ulimits.single ulimits.soft ulimits.hard pids_limit deploy.resources.limits.pids
 	deploy.resources.limits.cpus deploy.resources.limits.memory deploy.resources.reservations.cpus deploy.resources.reservations.memory
 	deploy.mode deploy.replicas deploy.placement.constraints scale depends_on.condition logging.driver logging.options
 	network_mode hostname ports.host_ip ports.published ports.target ports.protocol expose dns dns_search dns_opt extra_hosts
@@ -67,7 +68,6 @@ const (
 // refusals are the settings that are errors.
 var refusals = []report{
 	{"dockerfile", "", noBuild},
-	{"ulimits", "ulimit", "pods inherit the limits of containerd; set them in containerd.service, such as LimitMEMLOCK=infinity, and remove this one"},
 	{"gpus deploy.resources.reservations.devices", "gpus", "select NVIDIA's runtime with --runtime=nvidia or runtime: nvidia, and set NVIDIA_VISIBLE_DEVICES=all"},
 	{
 		"links external_links networks.aliases networks.use_service_name_alias", "link network-alias net-alias",
@@ -86,7 +86,6 @@ var refusals = []report{
 	{"volumes.image", "", "remove it, and add a volume of the type image to the manifest"},
 	{"device_cgroup_rules", "device-cgroup-rule", "name each device, or their directory, with --device or devices"},
 	{"oom_score_adj oom_kill_disable", "oom-score-adj oom-kill-disable=", "remove it; priorityClassName: system-node-critical in the manifest protects a daemon"},
-	{"pids_limit deploy.resources.limits.pids", "pids-limit", "a pod has no limit of its own on processes; remove it"},
 	{"label_file", "label-file", "write the values as labels"},
 	{"deploy.update_config deploy.rollback_config", "", "remove it; picket protect gives every update a canary and a rollback, and annotations set the waves"},
 	{"pre_start post_start pre_stop", "", "remove it, and add lifecycle or initContainers to the manifest"},

@@ -58,7 +58,7 @@ func TestEveryFieldIsListedOnce(t *testing.T) {
 // Two flags that fill the same field would lose a value, unless Docker has them as two names of one flag.
 func TestEveryFlagHasItsOwnEffect(t *testing.T) {
 	aliases := map[string]string{"net": "network", "dns-opt": "dns-option"}
-	samples := strings.Fields("true 7 7s 192.0.2.1 a:192.0.2.1 net.a=b /dev/a type=tmpfs,dst=/a")
+	samples := strings.Fields("true 7 7s 192.0.2.1 a:192.0.2.1 net.a=b /dev/a type=tmpfs,dst=/a nofile=7")
 	seen := map[string]types.ServiceConfig{"no flag": newRunLine("d").service}
 	for name := range newRunLine("d").keys {
 		if aliases[name] != "" {
@@ -110,8 +110,8 @@ func TestEverySettingIsDocumentedAndCompared(t *testing.T) {
 	})
 	for _, key := range converted {
 		parts := strings.Split(key, ".")
-		if strings.ToUpper(parts[0]) == parts[0] {
-			continue // a declaration
+		if strings.ToUpper(parts[0]) == parts[0] || key == "ulimits.single" {
+			continue // a declaration, or compose-go's name for a value without keys
 		}
 		if !strings.Contains(page, "`"+parts[0]) {
 			t.Errorf("the reference lacks %s", key)
