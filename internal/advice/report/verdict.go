@@ -2,12 +2,10 @@ package report
 
 import (
 	"fmt"
-	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -61,20 +59,15 @@ func IsStalled(ds *appsv1.DaemonSet) bool { return verdict.Of(ds).IsStalled() }
 // OutdatedConfig returns the problem of a daemon set that runs earlier contents of its ConfigMaps, if it does.
 func OutdatedConfig(ds *appsv1.DaemonSet) (Problem, bool) {
 	c := ConditionOf(ds, reasons.ConfigOutdated)
-	object := "ConfigMap"
-	if slices.ContainsFunc(manifest.ConfigRefs(ds), func(ref manifest.Ref) bool { return ref.Kind == manifest.KindSecret }) {
-		object = "ConfigMap or Secret"
-	}
-
 	p := Problem{
 		DaemonSet: ds.Namespace + "/" + ds.Name, Reason: reasons.ConfigOutdated, Message: c.Message, Since: timeOrNil(c.LastTransitionTime),
-		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the " + object,
+		Command: "picket rollout restart ds/" + ds.Name + NamespaceFlag(ds.Namespace) + "  # only if the cause was temporary; otherwise, correct the contents",
 	}
 	switch c.Reason {
 	case reasons.SecretDeleted:
 		p.Command = "picket apply -f FILE  # the manifest of the Secret"
 	case reasons.ConfigMapDeleted, reasons.ContentsNotRestored:
-		p.Command = "picket apply -f FILE  # the manifest of the " + object
+		p.Command = "picket apply -f FILE  # the manifest with the contents that the pods need"
 	default:
 		p.Consequence = revisionmeta.HasFailed(ds) // the rollback has the same cause and the same fix
 	}
