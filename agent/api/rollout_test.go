@@ -128,7 +128,7 @@ func TestKubectlRolloutStatusTellsWhatHoldsIt(t *testing.T) {
 		},
 		{appsv1.DaemonSetCondition{Type: "RolloutBlocked", Status: "False", Message: "nothing"}, ""},
 		{
-			appsv1.DaemonSetCondition{Type: "RolloutBlocked", Status: "True", Message: "host-02 is stuck"},
+			appsv1.DaemonSetCondition{Type: "RolloutBlocked", Status: "True", Reason: "HostStuck", Message: "host-02 is stuck"},
 			"Warning: the rollout of daemon set \"web\" is blocked: host-02 is stuck\n",
 		},
 		{
