@@ -55,7 +55,8 @@ func (l *Lab) createNetwork() error {
 	}
 	err := sandbox.IP(l.bridgeNamespace(),
 		"link set lo up",
-		"link add wire type bridge stp_state 0 forward_delay 0",
+		// Without an address, a bridge takes one from its ports. It would change at a host's boot, and cut the others off from the registry.
+		fmt.Sprintf("link add wire address %s type bridge stp_state 0 forward_delay 0", macOf(l.bridgeAddress())),
 		fmt.Sprintf("addr add %s/24 dev wire", l.bridgeAddress()),
 		"link set wire up",
 		"link set home master wire up")
