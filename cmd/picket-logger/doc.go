@@ -50,4 +50,9 @@
 // # Reaper
 //
 // "picket-logger --pause" is another program: PID 1 of a pod's shared process namespace. It reaps orphans until SIGTERM or SIGINT.
+//
+// # Init
+//
+// "picket-logger --init COMMAND..." is PID 1 of a container, as with docker run --init. It runs the command, forwards signals to it, reaps
+// orphans, and exits with the command's code.
 package main

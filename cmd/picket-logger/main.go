@@ -29,7 +29,7 @@ const gcPercent = 13
 
 // format is the version of the interface between agent and logger: arguments, descriptors and the messages of attach. It grows with
 // each addition.
-const format = 1
+const format = 2
 
 // options has the arguments, see the package comment.
 type options struct {
@@ -48,6 +48,8 @@ func run(args []string) int {
 	switch {
 	case len(args) == 1 && args[0] == "--pause":
 		return pause()
+	case len(args) > 1 && args[0] == "--init":
+		return runAsInit(args[1:])
 	case len(args) == 1 && args[0] == "--format":
 		fmt.Println(format)
 		return 0
