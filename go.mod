@@ -39,6 +39,7 @@ require (
 	github.com/miekg/dns v1.1.74
 	github.com/moby/locker v1.0.1
 	github.com/moby/spdystream v0.5.1
+	github.com/moby/docker-image-spec v1.3.1
 	github.com/moby/sys/capability v0.5.0
 	github.com/moby/sys/mountinfo v0.8.0
 	github.com/moby/sys/signal v0.7.1
@@ -169,7 +170,6 @@ require (
 	github.com/mdlayher/socket v0.8.0 // indirect
 	github.com/mdlayher/vsock v1.4.0 // indirect
 	github.com/mitchellh/go-wordwrap v1.0.1 // indirect
-	github.com/moby/docker-image-spec v1.3.1 // indirect
 	github.com/moby/moby/api v1.55.0 // indirect
 	github.com/moby/moby/client v0.5.1 // indirect
 	github.com/moby/sys/userns v0.2.1 // indirect

@@ -383,7 +383,8 @@ func (c Config) podConfig(env *core.Env) *pod.Config {
 	return &pod.Config{
 		Runtime: env.Runtime, Objects: core.PodConfigReader{ConfigReader: core.ConfigReader{Cache: env.Cache}, Store: env.Store},
 		Host: func() pod.Host { return host }, Dir: c.data().PodsDir(), SeccompDir: c.data().seccompDir(),
-		PodLogs: c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: env.Log, Checks: pod.NewChecks(),
+		ImageVolumesDir: c.data().imageVolumesDir(),
+		PodLogs:         c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: env.Log, Checks: pod.NewChecks(),
 		API:              podAPI,
 		FlushLog:         env.Runtime.FlushLog,
 		OnlyFromRegistry: func(p *corev1.Pod) bool { return tags.OnlyFromRegistry(env.Cache, p) },

@@ -140,7 +140,7 @@ func (p podRemover) removePods(ctx context.Context) error {
 			return fmt.Errorf("pod %s: %w", uid, err)
 		}
 	}
-	return nil
+	return p.rt.RemoveLayers(ctx, func(string) bool { return true })
 }
 
 // removeContainers sends the stop signal to containers, and removes them when they have exited or their grace periods are over.

@@ -53,6 +53,12 @@ func (r *Runtime) CreateContainer(ctx context.Context, c ContainerConfig) error 
 	if err == nil && image.IsHost(c.Image) {
 		c, err = onHost(c)
 	}
+	if err == nil && c.Init {
+		c, err = r.cfg.withInit(c, img)
+	}
+	if err == nil {
+		err = r.prepareKeptVolumes(ctx, c, img)
+	}
 	if err != nil {
 		return err
 	}
@@ -124,9 +130,9 @@ func (r *Runtime) undoCreate(ctx context.Context, id string, cause error) {
 
 // createTask creates the container's root file system and its process, which waits to be started.
 func (r *Runtime) createTask(ctx context.Context, record containers.Container, c ContainerConfig, img *image.Unpacked) error {
-	mounts, err := r.prepareSnapshot(ctx, record, img)
+	mounts, err := r.prepareLayer(ctx, record, c, img)
 	if err == nil {
-		err = fillVolumes(ctx, append(r.cfg.declaredVolumes(record.ID, c, img), emptyNamedVolumes(c.Mounts)...), mounts)
+		err = fillVolumes(ctx, onlyEmpty(append(r.cfg.declaredVolumes(record.ID, c, img), namedVolumes(c.Mounts)...)), mounts)
 	}
 	if err != nil {
 		return err
@@ -147,25 +153,6 @@ func (r *Runtime) createTask(ctx context.Context, record containers.Container, c
 	}
 	defer waitfor.Step(ctx, "the OCI runtime to create container "+c.Name+" and mount its volumes")()
 	return r.tasks.Create(ctx, c.Pod.UID, request)
-}
-
-// prepareSnapshot creates the container's writable layer on top of the image's layers.
-func (r *Runtime) prepareSnapshot(ctx context.Context, record containers.Container, img *image.Unpacked) ([]mount.Mount, error) {
-	defer waitfor.Step(ctx, "containerd's snapshotter "+record.Snapshotter)()
-	snapshots, key := r.client.SnapshotService(record.Snapshotter), record.SnapshotKey
-	mounts, err := snapshots.Prepare(ctx, key, img.ChainID)
-	if errdefs.IsAlreadyExists(err) { // left by a create that was interrupted
-		if err = snapshots.Remove(ctx, key); err == nil {
-			mounts, err = snapshots.Prepare(ctx, key, img.ChainID)
-		}
-	}
-	if err != nil {
-		if errdefs.IsNotFound(err) {
-			r.images.Local.Forget(img.Ref)
-		}
-		return nil, fmt.Errorf("cannot prepare the container's file system with snapshotter %s: %w", record.Snapshotter, r.client.MapError(err))
-	}
-	return mounts, nil
 }
 
 // rootfsMounts returns the mounts of the container's root file system for the shim. A non-empty SELinux label applies to all files.
@@ -278,20 +265,6 @@ func (r *Runtime) deleteContainer(ctx context.Context, key string) error {
 		return fmt.Errorf("cannot remove container: %w", r.client.MapError(err))
 	}
 	return nil
-}
-
-// removeLayer removes the container's writable layer. The layer stays on disk if containerd no longer loads its snapshotter.
-func (r *Runtime) removeLayer(ctx context.Context, key string) error {
-	record, err := r.client.ContainerService().Get(ctx, key)
-	if err != nil || record.Snapshotter == "" {
-		return err
-	}
-	err = r.client.SnapshotService(record.Snapshotter).Remove(ctx, record.SnapshotKey)
-	if errdefs.IsInvalidArgument(err) {
-		r.log.Warn("cannot remove a container's file system; it remains on disk", "container", key, "snapshotter", record.Snapshotter, "error", err)
-		return nil
-	}
-	return err
 }
 
 // FlushLog waits until the log of a container that has exited is complete, including a last line without a newline. Without this call

@@ -168,6 +168,15 @@ func (s *imageService) MountImage(ctx context.Context, podUID, ref, dir string) 
 	return s.images.Volumes.Mount(ctx, podUID, ref, dir)
 }
 
+// ImageHealthCheck returns the HEALTHCHECK of an image that EnsureImage returned; zero if it has none. ErrNotFound: the image is gone.
+func (s *imageService) ImageHealthCheck(ctx context.Context, ref string) (HealthCheck, error) {
+	img, err := s.images.Local.Unpacked(ctx, ref)
+	if err != nil {
+		return HealthCheck{}, err
+	}
+	return img.HealthCheck, nil
+}
+
 // CheckHosts returns an error for each unreadable directory of HostsDir. Pulls ignore such a directory, and so bypass its mirrors.
 func (c Config) CheckHosts() (errs []error) { return image.CheckHosts(c.HostsDir) }
 

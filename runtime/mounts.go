@@ -79,7 +79,7 @@ func pathDepth(path string) int { return strings.Count(filepath.Clean(path), "/"
 
 func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 	if m.Source == "tmpfs" {
-		options := append([]string{"nosuid", "nodev", m.access()}, m.Options...)
+		options := slices.Concat([]string{"nosuid", "nodev"}, m.access(), m.Options)
 		return specs.Mount{Destination: m.Destination, Type: "tmpfs", Source: "tmpfs", Options: options}, nil
 	}
 	if _, err := os.Stat(m.Source); errors.Is(err, fs.ErrNotExist) { // as every kubelet's runtime does
@@ -100,7 +100,11 @@ func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 	if err != nil {
 		return specs.Mount{}, err
 	}
-	options := append([]string{"rbind", mode}, flags...)
+	bind := "rbind"
+	if m.WithoutSubmounts {
+		bind = "bind"
+	}
+	options := append([]string{bind, mode}, flags...)
 	return specs.Mount{Destination: m.Destination, Type: "bind", Source: m.Source, Options: options}, nil
 }
 
@@ -143,15 +147,15 @@ var restrictions = []struct {
 	{statfsNoSymfollow, "nosymfollow"},
 }
 
-// access returns the option that makes a mount writable or read-only.
-func (m Mount) access() string {
+// access returns the options that make a mount writable or read-only.
+func (m Mount) access() []string {
 	switch {
 	case m.ReadOnly && m.RecursiveReadOnly:
-		return "rro"
+		return []string{"ro", "rro"} // an OCI runtime that does not know rro ignores it
 	case m.ReadOnly:
-		return "ro"
+		return []string{"ro"}
 	}
-	return "rw"
+	return []string{"rw"}
 }
 
 // bindFlags returns the options that restrict a bind mount.
@@ -160,7 +164,7 @@ func (m Mount) access() string {
 // all flags that the bind mount has inherited. The pod's own files do not get them, just as its root file system does not. Otherwise no
 // script of a ConfigMap could run on a host that mounts /var with noexec.
 func bindFlags(m Mount) ([]string, error) {
-	options := append([]string{m.access()}, m.Options...)
+	options := append(m.access(), m.Options...)
 	if m.Relabel {
 		return options, nil
 	}

@@ -211,7 +211,7 @@ func (b *specBuilder) containerRecord(ctx context.Context, key string, c Contain
 		return containers.Container{}, err
 	}
 	return containers.Container{
-		ID: key, Labels: labels, Image: c.Image, Spec: encoded, Snapshotter: snapshotter, SnapshotKey: key,
+		ID: key, Labels: labels, Image: c.Image, Spec: encoded, Snapshotter: snapshotter, SnapshotKey: layerKey(key, c, img),
 		Runtime: handler,
 	}, nil
 }

@@ -80,6 +80,13 @@ type ContainerConfig struct {
 	Target string
 	// RuntimeHandler names one of the runtimes in containerd's configuration; "" selects its default runtime.
 	RuntimeHandler string
+	// Init runs the command below a process that forwards signals and reaps orphans.
+	Init bool
+	// Layers names the group of writable layers that has this container's files. The container continues with the files of the last
+	// container that had the same group, name and image. They stay until RemoveLayers. With "", the files end with the container.
+	Layers string
+	// KeptVolumes places the volumes that the image declares. If it is nil, they end with the container.
+	KeptVolumes *KeptVolumes
 
 	Mounts    []Mount
 	Resources Resources
@@ -90,6 +97,17 @@ type ContainerConfig struct {
 	LogPath string
 }
 
+// KeptVolumes is where the volumes that an image declares outlast their containers.
+type KeptVolumes struct {
+	// Dir gets a directory for each volume.
+	Dir string
+	// Predecessor has the labels of a container whose own volumes become the kept ones, if those do not exist yet.
+	Predecessor map[string]string
+}
+
+// HealthCheck is the HEALTHCHECK of an image.
+type HealthCheck = image.HealthCheck
+
 // Mount is a bind mount from the host, or a tmpfs when Source is "tmpfs".
 type Mount struct {
 	Source      string
@@ -97,6 +115,8 @@ type Mount struct {
 	ReadOnly    bool
 	// RecursiveReadOnly makes submounts read-only too.
 	RecursiveReadOnly bool
+	// WithoutSubmounts leaves out what is mounted below the source.
+	WithoutSubmounts bool
 	// Propagation is "private" (default), "rslave" or "rshared".
 	Propagation string
 	// Options are "noexec", "nodev" and "nosuid", and for a tmpfs those of its file system.

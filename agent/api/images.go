@@ -193,3 +193,13 @@ func (f *fleetImages) pullOnHost(c *call, node, ref, digest string) PulledImage 
 	}
 	return done
 }
+
+// servePushed reports whether the tags of a DaemonSet were pushed again.
+func (s *Server) servePushed(w http.ResponseWriter, c *call) error {
+	pushed, err := s.findPushed(c.Context(), c.workloadName())
+	if err != nil {
+		return err
+	}
+	response.JSON(w, http.StatusOK, pushed)
+	return nil
+}

@@ -38,6 +38,8 @@ var ownRoutes = routeTable{
 	{method: "POST", pattern: route.DaemonSetPromote, role: operator, enabled: hasPromoter, serve: (*Server).promoteDaemonSet},
 	// The query runs with this host's credentials for Prometheus. Operators can put any query into the annotation anyway.
 	{method: "GET", pattern: route.DaemonSetCheck, role: operator, enabled: hasQueries, serve: (*Server).serveWaveCheck},
+	// The lookup uses the DaemonSet's logins, as it does when an operator restarts the DaemonSet.
+	{method: "GET", pattern: route.DaemonSetPushed, role: operator, enabled: canFindPushed, serve: (*Server).servePushed},
 	// These two have the role of a pod's log.
 	{method: "GET", pattern: route.FailureLog, role: viewer, enabled: hasFailureLog, serve: (*Server).serveFailureLog},
 	{method: "GET", pattern: route.Comparison, role: viewer, enabled: hasComparison, serve: (*Server).serveComparison},
@@ -88,6 +90,7 @@ var ownRoutes = routeTable{
 }
 
 func canRaise(s *Server) bool        { return hasFleet(s) && hasLevels(s) }
+func canFindPushed(s *Server) bool   { return s.findPushed != nil }
 func canRemoveImages(s *Server) bool { return s.removeImages != nil }
 func hasBackups(s *Server) bool      { return s.backups != nil }
 func hasChanges(s *Server) bool      { return s.changes != nil }

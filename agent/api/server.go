@@ -33,6 +33,7 @@ import (
 	changelog "github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/login"
 	"github.com/picketd/picket/internal/protocol/release"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
@@ -88,6 +89,8 @@ type Options struct {
 	RunQuery func(ctx context.Context, query string, targets []wavecheck.Target) ([]wavecheck.Result, error)
 	// FailureLog returns the last lines of the log of a revision's failed pod on this host; nil disables its path.
 	FailureLog func(ctx context.Context, name types.NamespacedName, revision int64) (string, error)
+	// FindPushed looks up the tags of a DaemonSet; nil disables its path.
+	FindPushed func(ctx context.Context, name types.NamespacedName) (whyinfo.PushedTags, error)
 	// Comparison returns the comparison of a DaemonSet's new pod with its old pod on this host; nil disables its path.
 	Comparison func(name types.NamespacedName) anomaly.Result
 	// History lists the changes of DaemonSets; nil disables its path.
@@ -167,6 +170,7 @@ type Server struct {
 	node      string
 
 	failureLog   func(ctx context.Context, name types.NamespacedName, revision int64) (string, error)
+	findPushed   func(ctx context.Context, name types.NamespacedName) (whyinfo.PushedTags, error)
 	comparison   func(name types.NamespacedName) anomaly.Result
 	history      func(ctx context.Context) (changelog.List, error)
 	removeImages func(ctx context.Context, refs []string, dryRun bool, author string) ([]string, error)
@@ -220,7 +224,8 @@ func New(o Options) (*Server, error) {
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, jobReport: o.JobReport,
-		runQuery: o.RunQuery, failureLog: o.FailureLog, changes: o.Changes, history: o.History, comparison: o.Comparison, backups: o.Backups, node: o.NodeName,
+		findPushed: o.FindPushed,
+		runQuery:   o.RunQuery, failureLog: o.FailureLog, changes: o.Changes, history: o.History, comparison: o.Comparison, backups: o.Backups, node: o.NodeName,
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		fleetKnown: o.FleetKnown, removeImages: o.RemoveImages,
 		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},

@@ -106,6 +106,7 @@ func (d adopter) restoreCheckpoint() {
 			c.notBefore = latest // the clock was ahead then
 		}
 		c.crashLoop = c.terminated != nil && k.NotBefore.After(c.terminated.FinishedAt.Time)
+		c.health = k.Health
 		c.reset, c.retired = k.Reset, k.Retired || d.endedByPodPolicy(c, k)
 	}
 }
@@ -245,6 +246,7 @@ func (d adopter) adoptRunning(c *container, a *runtime.ContainerStatus, known co
 		c.postStart, c.started = stepDone, true
 	case known.Attempt == c.attempt:
 		c.started, c.passing, c.readyAt = c.started || known.Up, known.Passing, known.ReadyAt
+		c.unhealthyAt = known.UnhealthyAt
 		if known.PostStarted {
 			c.postStart = stepDone
 		}

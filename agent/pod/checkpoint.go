@@ -7,11 +7,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
@@ -109,6 +111,8 @@ type containerCheckpoint struct {
 	Stability   stability                        `json:"stability,omitzero"`
 	Reset       bool                             `json:"reset,omitempty"`
 	Retired     bool                             `json:"retired,omitempty"`
+	Health      *healthCheck                     `json:"health,omitempty"`
+	UnhealthyAt time.Time                        `json:"unhealthyAt,omitzero"`
 }
 
 type imageCheckpoint struct {
@@ -118,7 +122,7 @@ type imageCheckpoint struct {
 
 // toCheckpoint returns the machine's state for status.json.
 func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
-	s := checkpoint{Format: checkpointFormat, UID: string(m.pod.UID), Status: withoutUnstable(status), Containers: map[string]containerCheckpoint{}, Initialized: m.initialized}
+	s := checkpoint{Format: checkpointFormat, UID: string(m.pod.UID), Status: withoutDerivedConditions(status), Containers: map[string]containerCheckpoint{}, Initialized: m.initialized}
 	s.Finished, s.OwnPolicies = m.finished, manifest.OverridesRestartPolicy(&m.pod.Spec)
 	for _, c := range m.containers {
 		k := containerCheckpoint{
@@ -126,6 +130,7 @@ func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
 			PostStarted: c.postStart == stepDone, Up: c.started, Passing: c.passing,
 			Terminated: c.terminated.DeepCopy(), Last: c.last.DeepCopy(), StartedAt: c.startedAt, ReadyAt: c.readyAt,
 			Backoff: c.backoff.Delay, NotBefore: c.notBefore, Stability: c.stability, Reset: c.reset, Retired: c.retired,
+			Health: c.health, UnhealthyAt: c.unhealthyAt,
 		}
 		if c.id != podspec.ShortContainerID(m.pod, c.spec.Name, c.attempt) {
 			k.ID = c.id
@@ -138,6 +143,15 @@ func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
 		}
 	}
 	return s
+}
+
+// withoutDerivedConditions returns the status without the conditions that follow from the state of the containers. A restored copy would
+// never end.
+func withoutDerivedConditions(status corev1.PodStatus) corev1.PodStatus {
+	status.Conditions = slices.DeleteFunc(slices.Clone(status.Conditions), func(c corev1.PodCondition) bool {
+		return c.Type == daemonset.PodUnstable || c.Type == daemonset.PodUnhealthy
+	})
+	return status
 }
 
 // saveCheckpoint writes status.json unless the pod's directory has been removed. A failure only loses restart counts and back-offs.

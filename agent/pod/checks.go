@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/picketd/picket/runtime"
 )
 
 const (
@@ -74,7 +76,16 @@ func (p *prober) runCheck(ctx context.Context, x probeTask) (a checkResult, err 
 			break
 		}
 	}
+	if err != nil && x.health != nil && !isRuntimeAway(err) { // as with Docker, for example if the image lacks the program
+		return checkFailure("%v", err), nil
+	}
 	return a, err
+}
+
+// isRuntimeAway reports whether a check could not be run because the container does not run, or containerd is unavailable. Other events
+// report that.
+func isRuntimeAway(err error) bool {
+	return errors.Is(err, runtime.ErrUnavailable) || errors.Is(err, runtime.ErrNotFound)
 }
 
 func runHandler(ctx context.Context, r Runtime, x probeTask) (checkResult, error) {

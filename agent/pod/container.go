@@ -59,9 +59,14 @@ func (x *executor) prepareContainer(ctx context.Context, r resolver, a action) (
 	if err := x.mountUnused(volumes{r}, a.container); err != nil {
 		return runtime.ContainerConfig{}, err
 	}
+	a.container = withDockerDefaults(x.pod, a.container)
 	c, err := r.containerConfig(a)
 	if err != nil {
 		return c, err
+	}
+	if dockerlike.AppliesTo(x.pod, a.container.Name) {
+		c.Init = dockerlike.HasInit(x.pod)
+		x.keepFiles(&c, a)
 	}
 	c.Mounts, err = x.containerMounts(ctx, r, a, c.Env)
 	return c, err
@@ -94,7 +99,7 @@ func podConfig(pod *corev1.Pod, host Host) runtime.PodConfig {
 	p := runtime.PodConfig{
 		UID: string(pod.UID), Namespace: pod.Namespace, Name: pod.Name,
 		HostNetwork: pod.Spec.HostNetwork, HostPID: pod.Spec.HostPID, HostIPC: pod.Spec.HostIPC,
-		ShareProcessNamespace: isTrue(pod.Spec.ShareProcessNamespace),
+		ShareProcessNamespace: isTrue(pod.Spec.ShareProcessNamespace) && !dockerlike.HasInit(pod),
 		Hostname:              resolver{pod: pod, host: host}.hostname(),
 		Resources:             podResources(pod),
 	}
@@ -211,8 +216,12 @@ func (x *executor) containerMounts(ctx context.Context, r resolver, a action, en
 	}
 	sc := a.container.SecurityContext
 	readOnly := sc != nil && isTrue(sc.ReadOnlyRootFilesystem)
+	likeDocker := dockerlike.AppliesTo(x.pod, a.container.Name)
+	if likeDocker {
+		mounts = addOwnShm(x.pod, mounts)
+	}
 	for _, file := range []runtime.Mount{
-		{Source: filepath.Join(x.dir, "etc-hosts"), Destination: "/etc/hosts"}, // writable, as a kubelet's is
+		{Source: filepath.Join(x.dir, "etc-hosts"), Destination: "/etc/hosts", ReadOnly: readOnly && likeDocker}, // a kubelet's is writable
 		{Source: filepath.Join(x.dir, "resolv.conf"), Destination: "/etc/resolv.conf", ReadOnly: readOnly},
 		{Source: filepath.Join(x.dir, "hostname"), Destination: "/etc/hostname", ReadOnly: readOnly},
 		{Source: message, Destination: a.container.TerminationMessagePath},
@@ -240,7 +249,8 @@ func (v volumes) volumeMount(ctx context.Context, a action, index int, env []str
 		Source: v.path(volume), Destination: vm.MountPath, ReadOnly: vm.ReadOnly,
 		RecursiveReadOnly: recursiveReadOnly(vm.RecursiveReadOnly, kernelMountsRecursively()),
 		Propagation:       mountPropagation(vm.MountPropagation), Options: vm.BindMountOptions,
-		Relabel: volume.HostPath == nil && volume.Image == nil, // the host's files keep their labels; an image's can be read by all
+		WithoutSubmounts: slices.Contains(dockerlike.MountsWithoutSubmounts(v.pod.Annotations), vm.MountPath),
+		Relabel:          volume.HostPath == nil && volume.Image == nil, // the host's files keep their labels; an image's can be read by all
 	}
 	if err := checkRecursiveReadOnly(vm); err != nil {
 		return m, err

@@ -15,6 +15,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/utils/ptr"
 
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -46,7 +47,8 @@ func (v volumes) mountEmptyDir(volume *corev1.Volume) error {
 // ownTmpfs returns the mount of a tmpfs that ends with its container, in place of an emptyDir in memory.
 func (v volumes) ownTmpfs(e *corev1.EmptyDirVolumeSource, vm corev1.VolumeMount) runtime.Mount {
 	options := append([]string{"mode=" + strconv.FormatUint(uint64(v.modeOf(e)), 8)}, vm.BindMountOptions...)
-	if size := v.memorySize(e); size > 0 {
+	hasKernelsSize := e.SizeLimit == nil && dockerlike.HasDefaults(v.pod.Annotations)
+	if size := v.memorySize(e); size > 0 && !hasKernelsSize {
 		options = append(options, "size="+strconv.FormatInt(size, 10))
 	}
 	if group := v.fsGroup(); group != nil {

@@ -24,7 +24,10 @@ type resolver struct {
 	host    Host
 	ips     []string // of the pod
 	objects Objects
-	api     API // nil if the host serves none
+	api     API // nil if the pod gets none
+
+	// hidesKubernetes is set for a pod with Docker's defaults, whose daemon must not take the host for a Kubernetes node.
+	hidesKubernetes bool
 
 	seccompDir string
 	// hasFiles is set for a volume that has been written before.

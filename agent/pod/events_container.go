@@ -16,10 +16,10 @@ import (
 
 // These events concern one attempt of a container. An event that arrives late or twice is ignored.
 
-// recordInputs records the hash of the inputs that an attempt is being created with.
-func (s *containerSet) recordInputs(id, inputs string) {
+// recordInputs records the hash of the inputs that an attempt is being created with, and its health check.
+func (s *containerSet) recordInputs(id, inputs string, health *healthCheck) {
 	if c := s.byID(id); c != nil && c.state == creating {
-		c.inputs = inputs
+		c.inputs, c.health = inputs, health
 	}
 }
 
@@ -149,6 +149,7 @@ func (m *machine) retryCreate(c *container, err error, now time.Time) {
 func (c *container) markRunning(startedAt time.Time) {
 	c.state, c.startedAt, c.readyAt, c.hookFailed, c.readinessFailure = running, startedAt, time.Time{}, "", ""
 	c.started, c.passing, c.postStart = c.spec.StartupProbe == nil, false, stepDone
+	c.unhealthyAt = time.Time{}
 	if l := c.spec.Lifecycle; l != nil && l.PostStart != nil {
 		c.postStart = stepPending
 	}

@@ -24,6 +24,7 @@ type executor struct {
 	log          *slog.Logger
 	images       *imagePuller
 	oldPodWrites []string // see Begin
+	layers       string   // see Begin
 
 	// filesMu keeps status.json from being written after its directory was removed.
 	filesMu sync.Mutex
@@ -72,6 +73,9 @@ func (x *executor) perform(ctx context.Context, a action) (event, error) {
 		return func(m *machine, now time.Time) { m.portsUnpublished(err, now) }, err
 	case actionTearDownPod:
 		err := x.cfg.Runtime.TearDownPod(ctx, podConfig(x.pod, x.cfg.Host()))
+		if err == nil && !a.keepsLayers {
+			err = x.removeLayers(ctx)
+		}
 		return func(m *machine, now time.Time) { m.tornDown(err, now) }, err
 	case actionCleanUp:
 		err := x.cleanUp()
@@ -84,9 +88,12 @@ func (x *executor) performOnContainer(ctx context.Context, a action) (event, err
 	switch a.kind {
 	case actionCreate:
 		inputs := x.newResolver(a.ips).inputsHash(a.container) // read first, in case they change during create
-		err := x.newResolver(a.ips).redactError(a.container, x.createContainer(ctx, a))
+		health, err := x.healthCheckOf(ctx, a)
+		if err == nil {
+			err = x.newResolver(a.ips).redactError(a.container, x.createContainer(ctx, a))
+		}
 		return func(m *machine, now time.Time) {
-			m.recordInputs(a.id, inputs)
+			m.recordInputs(a.id, inputs, health)
 			m.containerCreated(a.id, err, now)
 		}, err
 	case actionTry:

@@ -129,10 +129,10 @@ func (r resolver) hostsFile(from hostFiles) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("cannot read the host's hosts file: %w", err)
 		}
-		out.WriteString(managedHostsHost)
+		out.WriteString(r.unlessHidden(managedHostsHost))
 		out.Write(host)
 	} else {
-		out.WriteString(managedHosts + loopbackHosts)
+		out.WriteString(r.unlessHidden(managedHosts) + loopbackHosts)
 		names := podHostname(r.pod)
 		if domain := r.podDomain(); domain != "" {
 			names = names + "." + domain + "\t" + names
@@ -149,6 +149,14 @@ func (r resolver) hostsFile(from hostFiles) (string, error) {
 		fmt.Fprintf(&out, "%s\t%s\n", alias.IP, strings.Join(alias.Hostnames, "\t"))
 	}
 	return out.String() + r.nodeHostsEntry(out.String()), nil
+}
+
+// unlessHidden returns a text that names Kubernetes, or "" if the pod must not see that.
+func (r resolver) unlessHidden(text string) string {
+	if r.hidesKubernetes {
+		return ""
+	}
+	return text
 }
 
 // dns is the content of a resolv.conf.

@@ -12,6 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
 )
@@ -49,11 +50,21 @@ const (
 
 // NeedsToken reports whether a pod's spec shows that it uses a token. Other pods get one too, but most of them never read it.
 func NeedsToken(pod *corev1.Pod, api API) bool {
-	projectsToken := func(v corev1.Volume) bool {
-		return v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool { return s.ServiceAccountToken != nil })
-	}
-	asks := isTrue(pod.Spec.AutomountServiceAccountToken) || podspec.Account(&pod.Spec) != podspec.DefaultAccount
-	return (asks && resolver{pod: pod, api: api}.automountsToken()) || slices.ContainsFunc(pod.Spec.Volumes, projectsToken)
+	return (asksForToken(pod) && resolver{pod: pod, api: api}.automountsToken()) || slices.ContainsFunc(pod.Spec.Volumes, projectsToken)
+}
+
+// asksForAPI reports whether a pod has a setting that makes sense only with the API.
+func asksForAPI(pod *corev1.Pod) bool {
+	return asksForToken(pod) || slices.ContainsFunc(pod.Spec.Volumes, projectsToken)
+}
+
+func asksForToken(pod *corev1.Pod) bool {
+	hasAccount := podspec.Account(&pod.Spec) != podspec.DefaultAccount
+	return hasAccount || isTrue(pod.Spec.AutomountServiceAccountToken) || dockerlike.AsksForPodAPI(pod.Annotations)
+}
+
+func projectsToken(v corev1.Volume) bool {
+	return v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool { return s.ServiceAccountToken != nil })
 }
 
 // apiHostsEntry returns the lines of /etc/hosts for the API. It omits the names that the pod's hostAliases define.
@@ -77,7 +88,8 @@ func (r resolver) apiHostsEntry() string {
 // nodeHostsEntry returns the lines of /etc/hosts for the Node's name, which many charts use as the kubelet's address. It returns "" if the
 // other lines define the name, or if it is the pod's hostname: the line would replace the full name that DNS has for the host.
 func (r resolver) nodeHostsEntry(others string) string {
-	if r.api == nil || len(r.host.IPs) == 0 || (r.pod.Spec.HostNetwork && strings.EqualFold(r.host.Hostname, r.host.NodeName)) {
+	hostHasNoAPI := r.api == nil && !r.hidesKubernetes
+	if hostHasNoAPI || len(r.host.IPs) == 0 || (r.pod.Spec.HostNetwork && strings.EqualFold(r.host.Hostname, r.host.NodeName)) {
 		return ""
 	}
 	for line := range strings.Lines(strings.ToLower(others)) {

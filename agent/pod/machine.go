@@ -145,6 +145,10 @@ type container struct {
 	started          bool      // a running attempt's startup probe has succeeded, or there is none
 	passing          bool      // its readiness probe succeeds
 	readinessFailure string    // why its readiness probe failed the last time
+	// health replaces the readiness probe of an attempt with Docker's defaults. unhealthyAt is since when Docker would call the attempt
+	// unhealthy; zero if it would not.
+	health      *healthCheck
+	unhealthyAt time.Time
 	// hookFailed is the error of the postStart hook for which the running attempt is being killed.
 	hookFailed string
 	complete   bool // of roleInit: it exited with code 0

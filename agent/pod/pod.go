@@ -18,6 +18,8 @@ type Runtime interface {
 	EnsureImage(ctx context.Context, req runtime.ImageRequest) (runtime.Image, error)
 	// MountImage mounts the file system of an image read-only at dir, until TearDownPod. It returns ErrNotFound if the image is gone.
 	MountImage(ctx context.Context, podUID, ref, dir string) error
+	// ImageHealthCheck returns the HEALTHCHECK of an image; zero if it has none. It returns ErrNotFound if the image is gone.
+	ImageHealthCheck(ctx context.Context, ref string) (runtime.HealthCheck, error)
 	// SetUpPod creates the pod's namespaces and network, or finds the ones that exist.
 	SetUpPod(ctx context.Context, pod runtime.PodConfig) (runtime.PodStatus, error)
 	// UnpublishPorts frees the host ports that SetUpPod published for the pod; the rest of its network stays.
@@ -32,6 +34,8 @@ type Runtime interface {
 	SignalContainer(ctx context.Context, id, signal string) error
 	// RemoveContainer deletes task (killing what still runs), container and snapshot. Logs stay.
 	RemoveContainer(ctx context.Context, id string) error
+	// RemoveLayers removes the files that containers have left in the groups that match, see runtime.ContainerConfig.Layers.
+	RemoveLayers(ctx context.Context, matches func(name string) bool) error
 	// ContainerStatus reads one container.
 	ContainerStatus(ctx context.Context, id string) (runtime.ContainerStatus, error)
 	// Exec runs a command in the container and returns its exit code.
@@ -84,6 +88,8 @@ type Config struct {
 	Host    func() Host
 	// Dir holds one directory per pod uid, owned by the pod's worker: volumes, etc-hosts, termination logs, status.json.
 	Dir string
+	// ImageVolumesDir holds the volumes that images declare, for the pods of DaemonSets with Docker's defaults.
+	ImageVolumesDir string
 	// SeccompDir holds the host's seccomp profiles, for seccompProfile.localhostProfile.
 	SeccompDir string
 	// PodLogs and ContainerLogs are the kubelet's /var/log/pods and /var/log/containers.
@@ -122,6 +128,8 @@ type Stop struct {
 	Reason   string
 	// Linger is how long the pod's containers, network and volumes are kept after the last exit, so that the next pod can start first.
 	Linger time.Duration
+	// KeepsLayers leaves the files that the containers have written to another pod, see Begin.Layers.
+	KeepsLayers bool `json:",omitempty"`
 	// NotBefore is until when the running containers are left alone. Zero means that they stop at once. It is not saved.
 	NotBefore time.Time `json:"-"`
 }
@@ -138,4 +146,6 @@ type Begin struct {
 	Held bool
 	// OldPodWrites lists the WritableHostPaths of the pods that a warm pod will replace.
 	OldPodWrites []string
+	// Layers names the files that the containers of a pod with Docker's defaults write. With "", they have the pod's UID.
+	Layers string
 }

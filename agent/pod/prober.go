@@ -2,7 +2,6 @@ package pod
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/sys/chans"
-	"github.com/picketd/picket/runtime"
 )
 
 // checkAlignment is the interval to which the times of checks are rounded up, except a probe's first check. The checks of many pods then
@@ -78,6 +76,14 @@ func (p *prober) stop() <-chan struct{} {
 func (p *prober) run(ctx context.Context, x probeTask) {
 	now := time.Now()
 	due := now.Add(p.initialDelay(x, now))
+	if x.isStarting {
+		var ok bool
+		if x.passing, ok = p.awaitHealth(ctx, x); !ok {
+			return
+		}
+		due = time.Now().Add(secondsOr(x.probe.PeriodSeconds, 10))
+	}
+
 	t := newThresholds(x)
 	for chans.Sleep(ctx, time.Until(due)) && p.checkOnce(ctx, x, &t) {
 		due = nextCheck(due, time.Now(), secondsOr(x.probe.PeriodSeconds, 10))
@@ -113,8 +119,8 @@ func (p *prober) checkOnce(ctx context.Context, x probeTask, t *thresholds) bool
 	report := probeReport{id: x.id, kind: x.kind, failed: a.failed, warned: a.warned, output: a.output}
 	changed := false
 	switch {
-	case errors.Is(err, runtime.ErrUnavailable), errors.Is(err, runtime.ErrNotFound):
-		return true // other events report that the container is not running or that containerd is unavailable
+	case isRuntimeAway(err):
+		return true
 	case err != nil:
 		report.errored, report.output = true, err.Error()
 	default:

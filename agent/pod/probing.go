@@ -29,6 +29,10 @@ type probeTask struct {
 	startedAt time.Time // of the attempt: initialDelaySeconds counts from it
 	ip        string    // of the pod: the address to check unless the probe names a host
 	passing   bool      // the result before the first check: the initial value, or the value before the agent restarted
+
+	// health is set if the probe is a health check. isStarting: it has neither passed nor failed for good.
+	health     *healthCheck
+	isStarting bool
 }
 
 // probeReport reports a change of a probe's result, or a check with a failure, a warning or an error.

@@ -23,6 +23,9 @@ func (m *machine) desiredProbes() []probeTask {
 		add := func(kind probeKind, probe *corev1.Probe, passing bool) {
 			if probe != nil {
 				p := probeTask{id: c.id, kind: kind, container: c.spec, probe: probe, startedAt: c.startedAt, ip: first(m.ips), passing: passing}
+				if kind == readinessProbe && c.health != nil {
+					p.health, p.isStarting = c.health, !c.passing && c.unhealthyAt.IsZero()
+				}
 				list = append(list, p)
 			}
 		}
@@ -33,7 +36,7 @@ func (m *machine) desiredProbes() []probeTask {
 			if !ending {
 				add(livenessProbe, c.spec.LivenessProbe, true)
 			}
-			add(readinessProbe, c.spec.ReadinessProbe, c.passing)
+			add(readinessProbe, c.readinessProbe(), c.passing)
 		}
 	}
 	return list
@@ -64,6 +67,7 @@ func (m *machine) probeReported(p probeReport, now time.Time) {
 			c.stability.probeFailed(failedByReadiness, now)
 		}
 		c.passing, c.readinessFailure = p.passing, ""
+		c.recordHealth(p, now)
 		if p.failed || p.errored {
 			c.readinessFailure = cmp.Or(strings.TrimSpace(p.output), "no output")
 		}

@@ -33,6 +33,9 @@ func containerResources(pod *corev1.Pod, c *corev1.Container, allocatable corev1
 	if IsOfJob(pod) && pod.Spec.HostPID { // it works on the host, perhaps on its packages, so it gets the score of a command in a login shell
 		r.OOMScoreAdj = min(r.OOMScoreAdj, 0)
 	}
+	if dockerlike.AppliesTo(pod, c.Name) {
+		return dockerResources(r, c)
+	}
 	return r
 }
 
@@ -82,6 +85,9 @@ func podResources(pod *corev1.Pod) *runtime.Resources {
 		}
 	}
 	r := cgroupValues(requests[corev1.ResourceCPU], limits)
+	if dockerlike.HasDefaults(pod.Annotations) && isZero(requests, corev1.ResourceCPU) {
+		r.CPUShares = dockerCPUShares
+	}
 	return &r
 }
 
@@ -126,6 +132,9 @@ func hugepageSize(size string) string {
 func oomScoreAdj(pod *corev1.Pod, c *corev1.Container, allocatable corev1.ResourceList) int {
 	if pod.Spec.PriorityClassName == systemNodeCritical {
 		return oomScoreGuaranteed
+	}
+	if dockerlike.AppliesTo(pod, c.Name) {
+		return 0
 	}
 	switch qos.ComputePodQOS(pod) {
 	case corev1.PodQOSGuaranteed:

@@ -53,7 +53,7 @@ func securityConfig(pod *corev1.Pod, c *corev1.Container, seccompDir string) (ru
 		s.AddCapabilities = normalCapabilities(k.Capabilities.Add)
 		s.DropCapabilities = normalCapabilities(k.Capabilities.Drop)
 	}
-	profile, err := seccompProfile(cmp.Or(k.SeccompProfile, p.SeccompProfile), s, seccompDir)
+	profile, err := seccompProfile(cmp.Or(k.SeccompProfile, p.SeccompProfile, defaultSeccomp(pod, c)), s, seccompDir)
 	s.Seccomp = profile
 	return s, err
 }

@@ -32,6 +32,9 @@ func APIService(address string) *corev1.Service {
 // setServiceVariables sets the variables that a kubelet derives from Services. They are not in the pod's spec, so a new Service changes
 // no revision and restarts no container.
 func (r resolver) setServiceVariables(env *environment) {
+	if r.hidesKubernetes {
+		return
+	}
 	if services, ok := r.objects.(Services); ok && ptr.Deref(r.pod.Spec.EnableServiceLinks, corev1.DefaultEnableServiceLinks) {
 		for _, s := range services.LinkedServices(r.pod.Namespace) {
 			if s.Name != APIServiceName && manifest.ClusterIPs(s) != nil && len(s.Spec.Ports) > 0 {

@@ -57,7 +57,7 @@ func (m *machine) status(host Host, now time.Time) corev1.PodStatus {
 	}
 	s.Phase = b.phase(s.ContainerStatuses)
 	b.setConditions()
-	s.Conditions = slices.Concat(m.conditions, b.unstableCondition())
+	s.Conditions = slices.Concat(m.conditions, b.unstableCondition(), b.unhealthyCondition())
 	s.Message = cmp.Or(b.notRestartedMessage(), b.unreadyMessage())
 	if s.Phase == corev1.PodPending {
 		s.Message = cmp.Or(b.podMessage(), s.Message)
@@ -130,7 +130,7 @@ func (c *container) isReady() bool {
 	if c.role == roleInit {
 		return c.complete
 	}
-	return c.state == running && c.started && c.postStart == stepDone && (c.spec.ReadinessProbe == nil || c.passing)
+	return c.state == running && c.started && c.postStart == stepDone && (c.passing || c.readinessProbe() == nil)
 }
 
 // creatingReason returns the reason why a container does not run yet when there is no error.
@@ -259,8 +259,12 @@ func (b statusBuilder) unreadyMessage() string {
 			return fmt.Sprintf("container %s exited after %s (%s, exit code %d); next restart at %s", c.spec.Name,
 				t.FinishedAt.Sub(t.StartedAt.Time).Round(time.Second), t.Reason, t.ExitCode, c.notBefore.UTC().Format(time.RFC3339))
 		}
-		if c.state == running && c.started && c.spec.ReadinessProbe != nil && !c.passing && c.readinessFailure != "" {
-			return reasons.ReadinessProbeFailed + ": container " + c.spec.Name + ": " + c.readinessFailure
+		if c.state == running && c.started && !c.passing && c.readinessFailure != "" {
+			subject := reasons.ReadinessProbeFailed + ": container " + c.spec.Name + ": "
+			if c.health != nil && c.health.OfImage {
+				subject += reasons.ImageHealthCheck + ": "
+			}
+			return subject + c.readinessFailure
 		}
 	}
 	return ""

@@ -10,7 +10,9 @@ import (
 // them, so they are neither saved nor sent to other hosts. The statuses share memory with the spec afterwards.
 func AddStatusDetails(p *corev1.Pod) {
 	AddResourceStatuses(p)
-	eachStatus(p, func(c *corev1.Container, s *corev1.ContainerStatus) { s.VolumeMounts = mountStatuses(c.VolumeMounts) })
+	eachStatus(p, func(c *corev1.Container, s *corev1.ContainerStatus) {
+		s.VolumeMounts = mountStatuses(withDockerDefaults(p, c).VolumeMounts)
+	})
 }
 
 // AddResourceStatuses adds only the resources, which do not depend on the host. As with a kubelet, every container that has been started

@@ -47,6 +47,7 @@ type action struct {
 	prefetch bool     // EnsureImage: it is not needed yet
 
 	withoutPorts bool // SetUpPod
+	keepsLayers  bool // TearDownPod: see Stop
 
 	ahead  bool   // MountVolumes: the pod may not run yet. Start: the container was created ahead
 	inputs string // Start: the hash of the container's inputs

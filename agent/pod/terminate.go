@@ -145,7 +145,7 @@ func (n *stepper) syncTerminating() {
 		return
 	}
 	if n.tryBegin(&n.tearDown) {
-		n.addAction(action{kind: actionTearDownPod, reason: n.stop.Reason})
+		n.addAction(action{kind: actionTearDownPod, keepsLayers: n.stop.KeepsLayers, reason: n.stop.Reason})
 	}
 	if n.tearDown.state == stepDone && n.tryBegin(&n.cleanUp) {
 		n.addAction(action{kind: actionCleanUp, reason: n.stop.Reason})

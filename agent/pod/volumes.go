@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/sys/waitfor"
 )
@@ -23,7 +24,8 @@ func (x *executor) newVolumes(ips []string) volumes { return volumes{x.newResolv
 
 func (x *executor) newResolver(ips []string) resolver {
 	r := resolver{pod: x.latest.Load(), dir: x.dir, host: x.cfg.Host(), ips: ips, objects: x.cfg.Objects, seccompDir: x.cfg.SeccompDir}
-	if x.cfg.API != nil && x.cfg.API.Serves(r.pod) {
+	r.hidesKubernetes = dockerlike.HasDefaults(r.pod.Annotations) && !asksForAPI(r.pod)
+	if x.cfg.API != nil && x.cfg.API.Serves(r.pod) && !r.hidesKubernetes {
 		r.api = x.cfg.API
 	}
 	return r

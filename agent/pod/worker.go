@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -59,6 +60,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 		isWarm: func() bool { return w.Status().Phase == "" }, // a pod has no status before it may run
 	}
 	w.exec = &executor{cfg: cfg, pod: w.pod, dir: filepath.Join(cfg.Dir, string(pod.UID)), log: w.log, images: images, oldPodWrites: begin.OldPodWrites}
+	w.exec.layers = cmp.Or(begin.Layers, string(pod.UID))
 	w.exec.latest.Store(w.pod)
 	images.latest = w.exec.latest.Load
 	m := newMachine(w.pod, now)

@@ -184,7 +184,7 @@ func (d *linter) checkAnnotations(ds *appsv1.DaemonSet) {
 	path := field.NewPath("metadata", "annotations")
 	d.checkWaves(ds, path)
 	for _, key := range sortedKeys(ds.Annotations) {
-		if key == AnnotationBackOff || slices.Contains(slices.Concat(templateAnnotations, dockerlike.Annotations), key) {
+		if key == AnnotationBackOff || key == dockerlike.AnnotationPodAPI || slices.Contains(slices.Concat(templateAnnotations, dockerlike.Annotations), key) {
 			d.warn(path.Key(key), "has no effect on the %s itself: move it to spec.template.metadata.annotations", d.ref.Kind)
 		} else if isJobOnlyAnnotation(key) && d.ref.Kind != KindJob {
 			d.warn(path.Key(key), "has an effect only on a Job")
@@ -215,7 +215,7 @@ func (d *linter) checkPodAnnotations(pod *corev1.Pod) {
 // checkSpelling warns about an unknown key that has picket's prefix or resembles one of picket's annotations.
 func (d *linter) checkSpelling(key string, path *field.Path) {
 	names := slices.Concat(sortedKeys(rolloutAnnotations), sortedKeys(waveAnnotations), templateAnnotations, dockerlike.Annotations, job.RebootChecks,
-		[]string{AnnotationBackOff, AnnotationImageSource, job.AnnotationRunOn, job.AnnotationReboot})
+		[]string{AnnotationBackOff, AnnotationImageSource, dockerlike.AnnotationPodAPI, job.AnnotationRunOn, job.AnnotationReboot})
 	switch meant, isSimilar := typo.Nearest(key, names, 3); {
 	case meant == key:
 	case isSimilar:

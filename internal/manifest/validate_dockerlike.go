@@ -25,6 +25,12 @@ func validateDockerLike(annotations map[string]string, spec *corev1.PodSpec, pat
 	if _, err := dockerlike.PidsLimit(annotations); err != nil {
 		errs = append(errs, field.Invalid(path.Key(dockerlike.AnnotationPidsLimit), annotations[dockerlike.AnnotationPidsLimit], err.Error()))
 	}
+	errs = append(errs, validateDockerDefaults(annotations, path)...)
+	for _, target := range dockerlike.MountsWithoutSubmounts(annotations) {
+		if !slices.ContainsFunc(spec.Containers, mountsAt(target)) {
+			errs = append(errs, field.Invalid(path.Key(dockerlike.AnnotationWithoutSubmounts), target, "must be the mountPath of a container"))
+		}
+	}
 	for _, name := range dockerlike.TmpfsVolumes(annotations) {
 		at := path.Key(dockerlike.AnnotationTmpfs)
 		if dir := volumeNamed(spec, name).EmptyDir; dir == nil || dir.Medium != corev1.StorageMediumMemory {
@@ -39,6 +45,32 @@ func validateDockerLike(annotations map[string]string, spec *corev1.PodSpec, pat
 		}
 	}
 	return errs
+}
+
+// validateDockerDefaults checks the annotation for Docker's defaults, and those that change these defaults.
+func validateDockerDefaults(annotations map[string]string, path *field.Path) (errs field.ErrorList) {
+	if value, given := annotations[dockerlike.AnnotationDefaults]; given && !dockerlike.HasDefaults(annotations) {
+		errs = append(errs, field.NotSupported(path.Key(dockerlike.AnnotationDefaults), value, []string{dockerlike.DockerDefaults}))
+	}
+	if value, given := annotations[dockerlike.AnnotationPodAPI]; given && value != "true" && value != "false" {
+		errs = append(errs, field.NotSupported(path.Key(dockerlike.AnnotationPodAPI), value, []string{"true", "false"}))
+	}
+
+	value, given := annotations[dockerlike.AnnotationHealthCheck]
+	if _, err := dockerlike.ScheduleOf(annotations); err != nil {
+		errs = append(errs, field.Invalid(path.Key(dockerlike.AnnotationHealthCheck), value, err.Error()))
+	} else if given && !dockerlike.HasDefaults(annotations) {
+		advice := "needs the annotation " + dockerlike.AnnotationDefaults + ": " + dockerlike.DockerDefaults + "; add that, or use a readinessProbe"
+		errs = append(errs, field.Invalid(path.Key(dockerlike.AnnotationHealthCheck), value, advice))
+	}
+	return errs
+}
+
+// mountsAt returns whether a container has a mount at a path.
+func mountsAt(target string) func(corev1.Container) bool {
+	return func(c corev1.Container) bool {
+		return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.MountPath == target })
+	}
 }
 
 // needsPathOf returns whether a container mounts a volume in a way that needs a directory on the host.

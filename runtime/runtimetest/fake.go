@@ -18,7 +18,9 @@ import (
 // Fake is an in-memory runtime for tests of its callers. It records each mutating call as text with the container's name and attempt
 // ("create web-0"). SetFail and SetHang inject faults by that text. It is safe for concurrent use.
 type Fake struct {
-	names sync.Map // see nameOf
+	names        sync.Map // see nameOf
+	healthChecks sync.Map // by image
+	keptLayers   sync.Map // see Layers
 
 	mu          sync.Mutex
 	calls       []string
@@ -120,6 +122,36 @@ func (f *Fake) MountImage(ctx context.Context, _, ref, _ string) error {
 	return f.recordCall(ctx, "mount image %s", ref)
 }
 
+// ImageHealthCheck returns the check that SetHealthCheck has given to the image.
+func (f *Fake) ImageHealthCheck(_ context.Context, ref string) (runtime.HealthCheck, error) {
+	check, _ := f.healthChecks.Load(ref)
+	found, _ := check.(runtime.HealthCheck)
+	return found, nil
+}
+
+// SetHealthCheck gives an image a HEALTHCHECK. ref is a reference that EnsureImage returns.
+func (f *Fake) SetHealthCheck(ref string, check runtime.HealthCheck) {
+	f.healthChecks.Store(ref, check)
+}
+
+// RemoveLayers removes the groups that match from the result of Layers.
+func (f *Fake) RemoveLayers(_ context.Context, matches func(name string) bool) error {
+	for _, name := range f.Layers() {
+		if matches(name) {
+			f.keptLayers.Delete(name)
+		}
+	}
+	return nil
+}
+
+// Layers returns the groups of layers that containers have had, and that were not removed.
+func (f *Fake) Layers() (names []string) {
+	for name := range f.keptLayers.Range {
+		names = append(names, name.(string))
+	}
+	return names
+}
+
 func (f *Fake) SetUpPod(ctx context.Context, p runtime.PodConfig) (runtime.PodStatus, error) {
 	text := "setup"
 	if len(p.Ports) > 0 {
@@ -179,6 +211,9 @@ func (f *Fake) CreateContainer(ctx context.Context, c runtime.ContainerConfig) e
 	f.mu.Lock()
 	f.configs[c.ID] = c
 	f.mu.Unlock()
+	if c.Layers != "" {
+		f.keptLayers.Store(c.Layers, true)
+	}
 	f.Add(runtime.ContainerStatus{
 		ID: c.ID, PodUID: c.Pod.UID, Name: c.Name, Attempt: c.Attempt, Labels: c.Labels, ImageRef: c.Image,
 		State: runtime.ContainerCreated, CreatedAt: time.Now(),

@@ -177,9 +177,9 @@ func (f *fleet) checkLabelsAndTaints() {
 func (f *fleet) checkNotes() {
 	const project = "--extra-vars=picket_compose_projects=~/repo/logs"
 	f.shell("mkdir repo/logs")
-	f.write("repo/logs/compose.yaml", "services: {logs: {image: 'registry.example/parser:1', init: true, command: sleep 1d}}")
-	if out := f.push(project); strings.Count(out, "unlike with Docker") != 1 {
+	f.write("repo/logs/compose.yaml", "services: {logs: {image: 'registry.example/parser:1', init: true, command: sleep 1d, restart: on-failure}}")
+	if out := f.push(project); strings.Count(out, "whatever its restart policy") != 1 {
 		f.t.Errorf("a new project must have its notes once:\n%s", out)
 	}
-	f.refuseOutput(f.push(project), "unlike with Docker")
+	f.refuseOutput(f.push(project), "whatever its restart policy")
 }

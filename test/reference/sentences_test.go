@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/picketd/picket/internal/protocol/prunedlog"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // mayBeRead has the phrases that code looks for although picket's source also writes them, by the reason.
@@ -24,7 +25,7 @@ var mayBeRead = map[string][]string{
 	},
 	"the kubelet's messages and the records of earlier releases have no field for a container's output": { // package containertext
 		"readiness probe fail", " restarts", ": container ", " probe ", "errored and resulted in unknown state", "lifecycle hook ",
-		"HTTP probe failed with statuscode: ", "exited with ", "connection refused", "timed out", "no output",
+		"HTTP probe failed with statuscode: ", "exited with ", "connection refused", "timed out", "no output", reasons.ImageHealthCheck,
 	},
 	"it is part of a key, a stored command or a format": {
 		" deleted", "join ", "renewed by picket:", "picket token create", "picket pki host", " --browser ", prunedlog.Notice,

@@ -172,6 +172,11 @@ func WebWithSettings(image, annotations string) string {
 		`image: "`+image+`", envFrom: [{configMapRef: {name: settings}}]}`, 1)
 }
 
+// WebLikeDocker is WebOf with Docker's defaults. annotations are further ones of the pod template.
+func WebLikeDocker(image, annotations string) string {
+	return strings.Replace(WebOf(image, ""), "{labels: {app: web}}", "{labels: {app: web}, annotations: {picket.io/runs-like: Docker, "+annotations+"}}", 1)
+}
+
 // PausedWeb is WebOf, paused: it is left to the test when a pod is replaced.
 func PausedWeb(image string) string {
 	return strings.Replace(WebOf(image, ""), "{name: web}", `{name: web, annotations: {picket.io/paused: "true"}}`, 1)

@@ -27,7 +27,7 @@ func annotateAsEarlierRelease(h *agenttest.Host, key, value string) {
 		set := h.Loop.LocalPods.Pods
 		record := set.ByUID[uid].Record
 		record.Pod, record.Labelled = record.Pod.DeepCopy(), true
-		record.Vetted, record.VettedLimits = slices.Contains(dockerlike.Limits, key), false // 1.4.0 protects the other annotations
+		record.Vetted, record.Vetted13 = slices.Contains(dockerlike.OfLevel13, key), false // 1.4.0 protects the other annotations
 		metav1.SetMetaDataAnnotation(&record.Pod.ObjectMeta, key, value)
 		return set.Records.Save(record, false)
 	}))

@@ -140,12 +140,12 @@ func (a *attempt) checkDeadline() {
 	}
 }
 
-// hasMissedLimit reports whether the progress deadline has passed, or the pod was disrupted too often before it was available.
+// hasMissedLimit reports whether the progress deadline has passed, or the pod has failed before it was available.
 func (a *attempt) hasMissedLimit() bool {
 	if a.hasPassed(a.deadlineEnd()) {
 		return true
 	}
-	return a.crashesTooOftenAtStart() && !a.isExcused()
+	return a.failsAtStart() && !a.isExcused()
 }
 
 // awaitLimit requests a plan for when the result of hasMissedLimit changes.
@@ -155,19 +155,23 @@ func (a *attempt) awaitLimit() {
 		return
 	}
 	a.wakeAt(end)
-	if a.crashesTooOftenAtStart() {
+	if a.failsAtStart() {
 		a.awaitWitness()
 	}
 }
 
-// crashesTooOftenAtStart reports whether max-restarts fails the pod before its deadline.
-func (a *attempt) crashesTooOftenAtStart() bool {
+// failsAtStart reports whether max-restarts or its health check fails the pod before its deadline.
+func (a *attempt) failsAtStart() bool {
 	// Once the pod has been available, judgePod applies the limit.
 	if !a.phase().awaitsFirstStart() {
 		return false
 	}
 	// If the old pod was down, the other hosts need the time of the deadline to show that the revision works.
-	return !a.m.Broken && a.exceedsMaxRestarts()
+	if a.m.Broken {
+		return false
+	}
+	isUnhealthy := func(pod Pod) bool { return pod.Unhealthy && a.isCurrent(pod) }
+	return a.exceedsMaxRestarts() || (a.isUnproven() && slices.ContainsFunc(a.pods, isUnhealthy))
 }
 
 // fixDeadline saves that the deadline runs from the creation of the attempt's first pod. A pod that starts well needs no such write.

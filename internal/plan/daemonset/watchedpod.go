@@ -95,7 +95,7 @@ func (a *attempt) judgeStartedPod(pod Pod) {
 		w.setVerdict(verdictNone, a.now)
 		return
 	}
-	if pod.Unstable {
+	if pod.Unstable || (pod.Unhealthy && a.isUnproven()) {
 		a.failUnlessBlip()
 	}
 	// The watch lasts long enough to see a second disruption.

@@ -8,6 +8,7 @@ package containertext
 import (
 	"regexp"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -16,7 +17,8 @@ import (
 
 // introduction matches the words that precede the output of a probe or a hook. The output is the rest of the message.
 var introduction = regexp.MustCompile(`(?s)` +
-	`readiness probe fail(?:ed|s)(?:, \d+ restarts?)?: container [a-z0-9-]+: |` + // a pod's status, and the causes that derive from it
+	`readiness probe fail(?:ed|s)(?:, \d+ restarts?)?: container [a-z0-9-]+: ` +
+	`(?:` + reasons.ImageHealthCheck + `(?:: |$))?|` + // a pod's status, and the causes that derive from it
 	`(?:Startup|Liveness|Readiness) probe (?:failed|warning|errored and resulted in unknown state): |` + // an event
 	`lifecycle hook \(.*?\) for container "[a-z0-9-]+" failed: `)
 
@@ -34,7 +36,7 @@ func Omit(message string) string {
 	if common := commonError.FindString(output); common != "" {
 		return own + common
 	}
-	return own[:len(own)-len(": ")]
+	return strings.TrimSuffix(own, ": ")
 }
 
 // IsIn reports whether Omit would change a message.

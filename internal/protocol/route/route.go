@@ -40,6 +40,7 @@ const (
 	DaemonSetChanges Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/changes"
 	DaemonSetCheck   Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/check"
 	DaemonSetPromote Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/promote"
+	DaemonSetPushed  Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/pushed"
 	DaemonSetWhy     Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/why"
 	FailureLog       Pattern = "/picket.io/v1/nodes/{node}/failure-log/{namespace}/{name}/{revision}"
 	JobPromote       Pattern = "/apis/picket.io/v1/namespaces/{namespace}/jobs/{name}/promote"

@@ -17,6 +17,17 @@ type FleetImage struct {
 	Registry string `json:"registry,omitempty"`
 }
 
+// PushedTags tells whether the registries have other images than a DaemonSet runs, under its tags with the pull policy Always.
+type PushedTags struct {
+	// Digests has the new digests by reference.
+	Digests map[string]string `json:"digests,omitempty"`
+	// RestartedAt is the value of the template's annotation with which an update to these images begins. If they have already failed, it is
+	// the value of that update, so that a door refuses it as any repeated change.
+	RestartedAt string `json:"restartedAt,omitempty"`
+	// Errors has the errors of the lookups that have failed, by reference.
+	Errors map[string]string `json:"errors,omitempty"`
+}
+
 // ReceivedImage is how many bytes of an image a host received from other hosts and from registries.
 type ReceivedImage struct {
 	Host           string `json:"host"`

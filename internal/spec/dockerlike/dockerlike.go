@@ -26,8 +26,12 @@ const (
 var (
 	// Privileges are the annotations that give access to the host.
 	Privileges = []string{AnnotationDevices, AnnotationCgroupNamespace}
-	// Annotations are all annotations of this package.
-	Annotations = slices.Concat([]string{AnnotationTmpfs, AnnotationMustExist}, Privileges, Limits)
+	// Restrictions are the annotations that a host must not ignore, as releases up to 1.4.0 do.
+	Restrictions = []string{AnnotationUlimits, AnnotationPidsLimit, AnnotationWithoutSubmounts}
+	// OfLevel13 are the annotations that releases up to 1.4.0 do not know.
+	OfLevel13 = slices.Concat([]string{AnnotationDefaults, AnnotationHealthCheck}, Restrictions)
+	// Annotations are those that only the conversion sets, and that cannot change on a pod: all but AnnotationPodAPI.
+	Annotations = slices.Concat([]string{AnnotationTmpfs, AnnotationMustExist}, Privileges, OfLevel13)
 )
 
 // Differing returns the annotations of this package that differ between two pods. An empty value differs from none.

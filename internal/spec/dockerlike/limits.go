@@ -15,9 +15,6 @@ const (
 	AnnotationPidsLimit = "picket.io/pids-limit"
 )
 
-// Limits are the annotations that limit processes. Releases up to 1.4.0 ignore them.
-var Limits = []string{AnnotationUlimits, AnnotationPidsLimit}
-
 // Ulimit is a limit of setrlimit(2), with Docker's name for it. -1 means unlimited.
 type Ulimit = units.Ulimit
 

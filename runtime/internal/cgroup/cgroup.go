@@ -2,6 +2,7 @@
 package cgroup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,13 +43,14 @@ type Host struct {
 
 // Limits are the limits of a pod or a container; zero means unset.
 type Limits struct {
-	CPUShares      uint64 // cgroup v1 scale, 2 to 262144
-	CPUQuota       int64  // microseconds per CPUPeriod
-	CPUPeriod      uint64
-	MemoryLimit    int64 // bytes
-	Pids           int64 // processes and threads; only of a container
-	OOMScoreAdj    int
-	HugepageLimits map[string]uint64 // "2MB" -> bytes
+	CPUShares       uint64 // cgroup v1 scale, 2 to 262144
+	CPUQuota        int64  // microseconds per CPUPeriod
+	CPUPeriod       uint64
+	MemoryLimit     int64 // bytes
+	MemorySoftLimit int64 // bytes; only of a container
+	Pids            int64 // processes and threads; only of a container
+	OOMScoreAdj     int
+	HugepageLimits  map[string]uint64 // "2MB" -> bytes
 }
 
 // Detect returns the cgroup features of this host.
@@ -105,7 +107,7 @@ func (c Host) supportedLimits(l Limits) Limits {
 		l.CPUShares, l.CPUQuota = 0, 0
 	}
 	if slices.Contains(c.Missing, "memory") {
-		l.MemoryLimit = 0
+		l.MemoryLimit, l.MemorySoftLimit = 0, 0
 	}
 	return l
 }
@@ -236,6 +238,10 @@ func (c Host) Apply(l *specs.Linux, limits Limits) {
 		if c.swap && !c.Unified { // the limit of memory and swap together: no swap is left
 			l.Resources.Memory.Swap = &limits.MemoryLimit
 		}
+	}
+	if limits.MemorySoftLimit > 0 {
+		l.Resources.Memory = cmp.Or(l.Resources.Memory, &specs.LinuxMemory{})
+		l.Resources.Memory.Reservation = &limits.MemorySoftLimit
 	}
 	if limits.Pids > 0 {
 		l.Resources.Pids = &specs.LinuxPids{Limit: &limits.Pids}

@@ -14,6 +14,7 @@ import (
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
+	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/identity"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -129,22 +130,22 @@ func (l *Local) isUnpacked(ctx context.Context, ref string, target ocispec.Descr
 }
 
 // imageConfig reads the configuration for this host's platform, without its history, which may be long and is not needed.
-func (l *Local) imageConfig(ctx context.Context, target ocispec.Descriptor) (ocispec.Image, error) {
+func (l *Local) imageConfig(ctx context.Context, target ocispec.Descriptor) (dockerspec.DockerOCIImage, error) {
 	store := l.client.ContentStore()
 	desc, err := images.Config(ctx, store, target, platforms.Default())
 	if err != nil {
-		return ocispec.Image{}, l.client.MapError(err)
+		return dockerspec.DockerOCIImage{}, l.client.MapError(err)
 	}
 	data, err := content.ReadBlob(ctx, store, desc)
 	if err != nil {
-		return ocispec.Image{}, l.client.MapError(err)
+		return dockerspec.DockerOCIImage{}, l.client.MapError(err)
 	}
-	var config ocispec.Image
+	var config dockerspec.DockerOCIImage
 	if err := json.Unmarshal(data, &struct {
-		Config *ocispec.ImageConfig `json:"config"`
-		RootFS *ocispec.RootFS      `json:"rootfs"`
+		Config *dockerspec.DockerOCIImageConfig `json:"config"`
+		RootFS *ocispec.RootFS                  `json:"rootfs"`
 	}{&config.Config, &config.RootFS}); err != nil {
-		return ocispec.Image{}, fmt.Errorf("cannot read the image's configuration: %w", err)
+		return dockerspec.DockerOCIImage{}, fmt.Errorf("cannot read the image's configuration: %w", err)
 	}
 	return config, nil
 }

@@ -30,6 +30,8 @@ type Unpacked struct {
 	Digest  string // of the manifest or index that Ref named when it was read
 	ChainID string // the snapshot of its top layer
 	Config  ocispec.ImageConfig
+	// HealthCheck is not a part of OCI's configuration.
+	HealthCheck HealthCheck
 	// Passwd and Group are the image's /etc/passwd and /etc/group, nil if there is none.
 	Passwd, Group []byte
 
@@ -58,8 +60,8 @@ func (l *Local) Unpacked(ctx context.Context, ref string) (*Unpacked, error) {
 		return nil, fmt.Errorf("cannot read the configuration of image %s: %w", ref, err)
 	}
 	i := &Unpacked{
-		Ref: ref, Digest: record.Target.Digest.String(), ChainID: identity.ChainID(config.RootFS.DiffIDs).String(), Config: config.Config,
-		target: record.Target,
+		Ref: ref, Digest: record.Target.Digest.String(), ChainID: identity.ChainID(config.RootFS.DiffIDs).String(),
+		Config: config.Config.ImageConfig, HealthCheck: healthCheckOf(config.Config.DockerOCIImageConfigExt), target: record.Target,
 	}
 	if err := l.readAccounts(ctx, i); err != nil {
 		return nil, err

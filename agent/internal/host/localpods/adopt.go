@@ -64,6 +64,10 @@ func (m *Manager) adoptContainers(ctx context.Context) bool {
 		}
 	}
 	m.removeOrphanedNetworks(ctx, byPod)
+	m.Pods.RemoveUnusedLayers(ctx, func(name types.NamespacedName) bool {
+		d, ok := m.specs.Entries[name]
+		return ok && d.Object != nil
+	})
 	go removeLeftovers(m.Pods.Config, m.Pods.Records.Leftovers(m.Pods.ByUID, byPod)) // in the background: there may be many files
 	m.specs.PlanAll()
 	return true

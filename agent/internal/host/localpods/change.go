@@ -46,7 +46,7 @@ func (m *Manager) changePod(w cache.Write, current *corev1.Pod) error {
 	labelled := !maps.Equal(wanted.Labels, h.Pod.Labels) || !maps.Equal(wanted.Annotations, h.Pod.Annotations)
 	before := h.Record
 	h.Vetted = h.Vetted || !h.Labelled
-	h.VettedLimits = h.VettedLimits || !h.Labelled
+	h.Vetted13 = h.Vetted13 || !h.Labelled
 	h.Labelled = h.Labelled || labelled
 	h.Pod = withChanges(h.Pod, wanted)
 	w.Object.SetGeneration(h.Pod.Generation) // for the response to a dry run

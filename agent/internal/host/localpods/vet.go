@@ -21,13 +21,13 @@ import (
 // vetAnnotations resets the annotations that only an admin may set, on a pod that a user has annotated under an earlier release. They had
 // no effect there, and an operator could set them. It must be called before the pod gets its worker.
 func (m *Manager) vetAnnotations(h *pods.Pod) {
-	if !h.Labelled || h.VettedLimits {
+	if !h.Labelled || h.Vetted13 {
 		return
 	}
 	vetted, trusted := h.Pod.DeepCopy(), m.annotationsOfTemplate(h.Pod)
 	changed := dockerlike.Differing(vetted.Annotations, trusted)
 	if h.Vetted {
-		changed = slices.DeleteFunc(changed, func(key string) bool { return !slices.Contains(dockerlike.Limits, key) })
+		changed = slices.DeleteFunc(changed, func(key string) bool { return !slices.Contains(dockerlike.OfLevel13, key) })
 	}
 	if len(changed) == 0 {
 		return

@@ -12,7 +12,6 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/store/registry"
-	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
@@ -21,7 +20,7 @@ import (
 
 // This file finds out whether a user has corrected a failed revision by pushing its tag again.
 
-// recheckTimeout limits the lookups of FindMoved, for which a client waits.
+// recheckTimeout limits the lookups of FindMoved and FindPushed, for which a client waits.
 const recheckTimeout = 15 * time.Second
 
 // recheck is the lookup of the tags of a revision that was rolled back.
@@ -100,11 +99,7 @@ func (h imageHistory) freshLookups(revision string, template *corev1.PodTemplate
 // runRecheck returns the digests that differ from those that have failed, by reference.
 func (m *Manager) runRecheck(ctx context.Context, r recheck) map[string]string {
 	name := r.revision.DaemonSet
-	logins := pod.Credentials(core.ConfigReader{Cache: m.Cache}, name.Namespace, r.secrets, func(string, string) {})
-	for n := range r.lookups {
-		r.lookups[n].request.Credentials = logins
-	}
-	runLookups(ctx, m.Runtime, r.lookups)
+	m.runWithLogins(ctx, name.Namespace, r.secrets, r.lookups)
 	digests := map[string]string{}
 	for _, q := range r.lookups {
 		switch ref := q.request.Ref; {

@@ -109,12 +109,14 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, contentsDeadline, now time.T
 	if err := s.Config.PermitStarts(p); err != nil {
 		return err
 	}
-	if err := s.Records.Save(h.Record, false); err != nil {
+	s.findLayers(h)
+	if err := s.Records.Save(h.Record, h.Layers != ""); err != nil {
 		if pod.IsOfJob(p) {
 			_ = s.Config.RemoveLeftovers(string(p.UID)) // otherwise the next agent does it
 		}
 		return err
 	}
+	s.dropNote(h)
 	s.Add(h)
 	s.Publish(h)
 	s.Start(h, nil)
@@ -125,6 +127,7 @@ func (s *Set) Create(p *corev1.Pod, waits PortWait, contentsDeadline, now time.T
 func (s *Set) Start(h *Pod, adopted []runtime.ContainerStatus) {
 	h.Worker = pod.Start(s.Config, h.Pod.DeepCopy(), pod.Begin{
 		Adopted: adopted, Stop: h.StopRequest(), Stage: h.targetStage(), Held: !h.Held.IsZero(), OldPodWrites: s.ByOwner.oldPodWrites(h),
+		Layers: h.Layers,
 	})
 	if (len(adopted) > 0 || pod.IsOfJob(h.Pod)) && h.targetStage() == pod.StageRun && !h.statusFinal {
 		h.Pod.Status = h.Worker.Status() // before the next plan, which would replace a pod that does not seem to run
@@ -160,6 +163,9 @@ func (s *Set) stopPod(uid types.UID, grace *int64, stop pod.Stop, now time.Time,
 	}
 	if h.Stop != nil && !stop.Deadline.Before(h.Stop.Deadline) {
 		return nil
+	}
+	if h.Stop != nil {
+		stop.KeepsLayers = h.Stop.KeepsLayers
 	}
 	record := h.Record
 	record.Stop = &stop
@@ -231,6 +237,8 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 		}
 		for _, c := range h.Pod.Status.Conditions {
 			switch {
+			case c.Type == daemonset.PodUnhealthy:
+				o.Unhealthy = true
 			case c.Type != corev1.PodReady:
 			case c.Status == corev1.ConditionTrue:
 				o.Ready, o.ReadySince = true, c.LastTransitionTime.Time

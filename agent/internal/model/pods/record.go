@@ -38,14 +38,16 @@ type Record struct {
 	Retired bool `json:"retired,omitempty"`
 	// Labelled is set when a user gave the pod labels or annotations that its template does not have.
 	Labelled bool `json:"labelled,omitempty"`
-	// Vetted is set if no release up to 1.2.0 has let a user change the pod's annotations, and VettedLimits if none up to 1.4.0 has. Older
+	// Vetted is set if no release up to 1.2.0 has let a user change the pod's annotations, and Vetted13 if none up to 1.4.0 has. Older
 	// releases drop them when they save the record.
-	Vetted       bool `json:"vetted,omitempty"`
-	VettedLimits bool `json:"vettedLimits,omitempty"`
+	Vetted   bool `json:"vetted,omitempty"`
+	Vetted13 bool `json:"vetted13,omitempty"`
 	// Kept is set if the pod is older than the last change of its DaemonSet, which did not change the pod. SeenConfig is the
 	// daemonset.View.Config that this refers to, if the DaemonSet has overrides. Older releases ignore both.
 	Kept       bool   `json:"kept,omitempty"`
 	SeenConfig string `json:"seenConfig,omitempty"`
+	// Layers is set if the pod has the files of one that a shutdown has ended, see pod.Begin.
+	Layers string `json:"layers,omitempty"`
 	// Warm is set for a warm pod, which has never been started. It is not an API Pod.
 	Warm bool `json:"warm,omitempty"`
 	// Network is hostinfo.PodNetworkInputs from before a warm pod's network was created; "" with hostNetwork. Older releases ignore it.

@@ -32,7 +32,8 @@ func (s *Set) StopForShutdown(isCritical bool, grace time.Duration, now time.Tim
 func (s *Set) stopWithHost(h *Pod, seconds int64, now time.Time) error {
 	switch {
 	case IsDaemon(h.Pod) || h.Stop != nil:
-		return s.Stop(h.Pod.UID, &seconds, "the host is shutting down", now)
+		stop := pod.Stop{Reason: "the host is shutting down", KeepsLayers: s.leaveLayers(h)}
+		return s.stopPod(h.Pod.UID, &seconds, stop, now, s.saveStopping)
 	case h.Evicted != nil:
 		return nil // it is already stopping
 	}

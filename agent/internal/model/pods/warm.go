@@ -49,6 +49,7 @@ func (s *Set) ActivateIfRunning(h *Pod, containers []runtime.ContainerStatus) {
 // Prepare starts the worker of a warm pod. network is for Record.Network.
 func (s *Set) Prepare(p *corev1.Pod, imagesOnly bool, network string, now time.Time) {
 	h := &Pod{Record: Record{Pod: p, Warm: true, Network: network}, ImagesOnly: imagesOnly, Since: now}
+	s.findLayers(h)
 	s.Add(h)
 	if !imagesOnly {
 		s.saveWarm(h)
@@ -75,13 +76,14 @@ func (s *Set) activateWarm(h *Pod, now time.Time) {
 	h.Pod.CreationTimestamp = metav1.NewTime(now)
 	h.Pod.Status.Phase = corev1.PodPending
 	s.saveWarm(h)
+	s.dropNote(h)
 	s.Publish(h)
 }
 
 // saveWarm writes the record of a pod that is, or just was, warm. It only logs an error: an agent that finds containers without a record
 // removes them, or claims them if they run.
 func (s *Set) saveWarm(h *Pod) {
-	if err := s.Records.Save(h.Record, false); err != nil {
+	if err := s.Records.Save(h.Record, h.Layers != ""); err != nil {
 		s.log.Warn("cannot save the record of a prepared pod", "pod", h.Pod.Name, "error", err)
 	}
 }
@@ -95,7 +97,7 @@ func (s *Set) Discard(uid types.UID, reason string) {
 	h.Dropped = true
 	s.log.Info("discarding a prepared pod", "pod", h.Pod.Name, "revision", revisionOf(h.Pod), "reason", reason)
 	if h.Worker != nil {
-		h.Worker.Stop(pod.Stop{Reason: reason})
+		h.Worker.Stop(pod.Stop{Reason: reason, KeepsLayers: h.Layers != ""})
 	}
 }
 

@@ -16,10 +16,10 @@ func checkLevel(level uint, object, was manifest.Object) error {
 	if fleetlevel.Level13.EnabledAt(level) {
 		return nil
 	}
-	for _, key := range dockerlike.Limits {
+	for _, key := range dockerlike.Restrictions {
 		if value := templateAnnotations(object)[key]; value != "" && value != templateAnnotations(was)[key] {
 			path := field.NewPath("spec", "template", "metadata", "annotations").Key(key)
-			problem := field.Forbidden(path, "hosts with release 1.4.0 would ignore this limit: upgrade all hosts, and run picket finish-upgrade")
+			problem := field.Forbidden(path, "hosts with release 1.4.0 would ignore this annotation: upgrade all hosts, and run picket finish-upgrade")
 			return apierrors.NewInvalid(object.GetObjectKind().GroupVersionKind().GroupKind(), object.GetName(), field.ErrorList{problem})
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
@@ -58,7 +59,10 @@ func blindSpotOf(ds *appsv1.DaemonSet) string {
 	hasProbe := slices.ContainsFunc(ds.Spec.Template.Spec.Containers, func(c corev1.Container) bool {
 		return c.ReadinessProbe != nil || c.LivenessProbe != nil
 	})
-	const subject = "without a probe or " + wavecheck.Annotation + ", "
+	subject := "without a probe or " + wavecheck.Annotation + ", "
+	if annotations := ds.Spec.Template.Annotations; dockerlike.HasDefaults(annotations) && !dockerlike.IgnoresImageCheck(annotations) {
+		subject = "without a HEALTHCHECK in the image, a health check or " + wavecheck.Annotation + ", "
+	}
 	switch {
 	case hasProbe, ds.Annotations[wavecheck.Annotation] != "", !protect.IsOn(ds.Annotations):
 		return ""

@@ -208,6 +208,12 @@ func RunWaveCheck(ctx context.Context, client rest.Interface, name types.Namespa
 	return round, err
 }
 
+// FetchPushed asks the host whether the tags of a DaemonSet were pushed again.
+func FetchPushed(ctx context.Context, client rest.Interface, name types.NamespacedName) (pushed whyinfo.PushedTags, err error) {
+	err = decodeResponse(client.Get().AbsPath(route.DaemonSetPushed.Path(name.Namespace, name.Name)).Do(ctx), &pushed)
+	return pushed, err
+}
+
 // FetchJobReport returns the state of a Job on each of its hosts.
 func FetchJobReport(ctx context.Context, client kubernetes.Interface, name types.NamespacedName) (*job.Report, error) {
 	result := client.CoreV1().RESTClient().Get().AbsPath(route.JobWhy.Path(name.Namespace, name.Name)).

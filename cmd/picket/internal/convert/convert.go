@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"reflect"
 	"regexp"
 	"slices"
@@ -19,6 +18,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/protect"
 )
 
@@ -67,6 +67,7 @@ func (r *Result) addService(from source, service types.ServiceConfig) {
 	}
 	c.reportSettings("", reflect.ValueOf(service), c.spell)
 	ds.Spec.Selector = &metav1.LabelSelector{MatchLabels: c.convertLabels()}
+	c.template.Annotations[dockerlike.AnnotationDefaults] = dockerlike.DockerDefaults
 	c.convertImage()
 	c.convertPlacement()
 	c.convertProcess()
@@ -79,33 +80,12 @@ func (r *Result) addService(from source, service types.ServiceConfig) {
 	c.convertNamespaces()
 	c.convertNetwork()
 	c.convertMounts()
-	c.noteDefaults()
 	if len(c.data) > 0 { // neither variables nor single files change in a running container
 		ds.Annotations[protect.RestartOnConfig] = "true"
 	}
 	c.convertAnnotations()
 	c.warnOfNoScrape()
 	r.objects = append(append(r.objects, c.data...), ds)
-}
-
-// noteDefaults reports the differences from Docker that no setting of the service causes.
-func (c *converter) noteDefaults() {
-	s := c.service
-	if c.isOnHost() {
-		return
-	}
-	add := func(text string) { c.report(&c.defaults, "%s", text) }
-	add("a restart loses the files that the container has written, also in its image's VOLUME. Keep read positions and other state in a named volume")
-	if _, set := s.Environment["KUBERNETES_SERVICE_HOST"]; !set {
-		add("a daemon may take the host for a Kubernetes node, as Tailscale does. To prevent that, set KUBERNETES_SERVICE_HOST to an empty value")
-	}
-	if h := s.HealthCheck; h == nil || (len(h.Test) == 0 && !h.Disable) {
-		add("the image's HEALTHCHECK does not run. To let it judge updates, repeat it as the health check")
-	}
-	hasSeccomp := slices.ContainsFunc(s.SecurityOpt, func(option string) bool { return strings.HasPrefix(option, "seccomp") })
-	if !hasSeccomp && !s.Privileged {
-		add("system calls are not filtered. For Docker's filter, add the security option seccomp=builtin")
-	}
 }
 
 // refuse reports a setting that cannot be converted, with the alternative.
@@ -161,7 +141,7 @@ func (c *converter) convertLifecycle() {
 		c.pod.OS = &corev1.PodOS{Name: corev1.Linux} // Kubernetes requires it for a stop signal
 	}
 	if s.StopGracePeriod != nil {
-		c.pod.TerminationGracePeriodSeconds = new(int64(seconds(*s.StopGracePeriod)))
+		c.pod.TerminationGracePeriodSeconds = new(int64(dockerlike.Seconds(time.Duration(*s.StopGracePeriod))))
 	}
 	policy := ptr.Deref(ptr.Deref(s.Deploy, types.DeployConfig{}).RestartPolicy, types.RestartPolicy{})
 	if !slices.Contains([]string{"", "always", "unless-stopped", "any"}, cmp.Or(policy.Condition, s.Restart)) {
@@ -185,8 +165,4 @@ func (c *converter) convertLifecycle() {
 	case len(logging.Options) > 0:
 		c.note("the options of the log driver do not apply: each host rotates logs as its picketd.yaml sets")
 	}
-}
-
-func seconds(d types.Duration) int32 {
-	return int32(min(math.Ceil(time.Duration(d).Seconds()), math.MaxInt32))
 }

@@ -14,10 +14,16 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
 )
 
-// executableMode is the mode of a file that is executable on this machine. Other files get the default, 0644.
-const executableMode int32 = 0o755
+const (
+	// defaultMode is the mode of a mounted file. It does not depend on the umask of this machine, so all users deploy the same template.
+	defaultMode int32 = 0o644
+	// executableMode is the mode of a file that is executable on this machine.
+	executableMode int32 = 0o755
+	ownersBits     int32 = 0o700
+)
 
 // maxFiles limits a mounted directory. Each file is an item of a list.
 const maxFiles = 5000
@@ -49,6 +55,17 @@ func (c *converter) readLocalFile(source, name string) (localFile, error) {
 	}
 	file.content, err = c.readData(c.localPath(source), readRegular)
 	return file, err
+}
+
+// restrict keeps a private file private, and returns the owner that it then needs. The conversion knows that owner only if the service
+// names its user.
+func (c *converter) restrict(file *localFile) (owner *int64) {
+	user := c.container.SecurityContext.RunAsUser
+	if !file.private || user == nil {
+		return nil
+	}
+	file.mode = new(ptr.Deref(file.mode, defaultMode) & ownersBits)
+	return user
 }
 
 func (c *converter) readLocalDirectory(source string) (files []localFile, err error) {
@@ -127,7 +144,8 @@ func (c *converter) mountFile(mount corev1.VolumeMount, source string) error {
 	}
 	store := c.store(c.name, c.isConfidential(file))
 	mount.SubPath = putFile(store, file.name, file.content)
-	c.mount(mount, store.subject(), store.volume(nil, file.mode, nil))
+	owner := c.restrict(&file)
+	c.mount(mount, store.subject(), store.volume(nil, file.mode, owner))
 	return nil
 }
 
@@ -139,13 +157,15 @@ func (c *converter) mountDirectory(mount corev1.VolumeMount, source string) erro
 	subject, isConfidential := dnsLabel(path.Base(mount.MountPath)), slices.ContainsFunc(files, c.isConfidential)
 	store := c.store(unusedName(c.name+"-"+subject, func(name string) bool { return c.hasStore(name, isConfidential) }), isConfidential)
 	var items []corev1.KeyToPath
+	var owner *int64
 	for _, file := range files {
+		owner = cmp.Or(c.restrict(&file), owner)
 		items = append(items, corev1.KeyToPath{Key: putFile(store, file.name, file.content), Path: file.name, Mode: file.mode})
 	}
 	if !slices.ContainsFunc(items, func(i corev1.KeyToPath) bool { return i.Key != i.Path || i.Mode != nil }) {
 		items = nil
 	}
-	c.mount(mount, subject, store.volume(items, nil, nil))
+	c.mount(mount, subject, store.volume(items, nil, owner))
 	return nil
 }
 
@@ -160,6 +180,10 @@ func (c *converter) mountDeclared(key string, ref types.FileReferenceConfig, dec
 	if ref.GID != "" && ref.GID != "0" {
 		c.refuse(key, "%s: remove gid; the file's group is root", ref.Source)
 	}
+	owner := c.userID(key, ref.UID)
+	if ref.Mode == nil && owner == nil {
+		owner = c.restrict(&file)
+	}
 	if ref.Mode != nil {
 		file.mode = new(int32(*ref.Mode))
 	}
@@ -169,7 +193,7 @@ func (c *converter) mountDeclared(key string, ref types.FileReferenceConfig, dec
 	}
 	store := c.store(c.name, isSecret || c.hasCredentials(declared, file))
 	mount := corev1.VolumeMount{MountPath: path.Join("/", target), SubPath: putFile(store, ref.Source, file.content)}
-	c.mount(mount, store.subject(), store.volume(nil, file.mode, c.userID(key, ref.UID)))
+	c.mount(mount, store.subject(), store.volume(nil, file.mode, owner))
 }
 
 // hasCredentials reports whether a config belongs in a Secret.

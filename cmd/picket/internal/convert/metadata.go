@@ -20,8 +20,8 @@ import (
 var updateSettings = append(protect.Keys(),
 	daemonset.AnnotationPaused, daemonset.AnnotationUnreachable, wavecheck.Annotation, window.Annotation, window.AnnotationIgnore)
 
-// convertLabels returns the selector. Docker's labels may have any value, so some become annotations. The others must stay labels, also
-// those for Prometheus: a change of the template would restart the pods of an unchanged project.
+// convertLabels returns the selector. Docker's labels may have any value, so some become annotations. The others stay labels, also
+// those for Prometheus.
 func (c *converter) convertLabels() map[string]string {
 	selector := map[string]string{"app": c.name}
 	if own, taken := c.service.Labels["app"]; taken && own != c.name {
@@ -86,7 +86,7 @@ func (c *converter) checkPair(setting, key, value string) {
 	c.expose(setting, value, c.variablesOfPair(key, value))
 	switch {
 	case slices.Contains(dockerlike.Annotations, key): // they give access to the host, which must show in the service's own settings
-		c.refuse(setting, "remove %s, and use the setting devices, cgroup, tmpfs, volumes, ulimits or pids_limit", key)
+		c.refuse(setting, "remove %s: the conversion sets it, from settings such as devices, cgroup, tmpfs, volumes, healthcheck and ulimits", key)
 	case len(validation.IsQualifiedName(key)) > 0:
 		c.refuse(setting, "rename %q: a key has at most 63 letters, digits, dots, hyphens and underscores", key)
 	}

@@ -87,9 +87,6 @@ func (c *converter) convertVolume(v types.ServiceVolumeConfig) {
 // aroundDockerRoot matches the paths that Docker mounts with rslave by default, because they contain its own mounts.
 var aroundDockerRoot = regexp.MustCompile(`^/(var(/lib(/docker(/.*)?)?)?)?$`)
 
-// hasMountsBelow matches the directories in which hosts usually have further mounts.
-var hasMountsBelow = regexp.MustCompile(`^/(dev|home|media|mnt|proc|run|srv|sys|sys/fs|sys/fs/cgroup|sys/kernel|var|var/lib|var/lib/docker|var/run)?$`)
-
 func (c *converter) mountBind(mount corev1.VolumeMount, source string, options types.ServiceVolumeBind) {
 	switch p := options.Propagation; {
 	case p != "" && !slices.Contains(format.Propagations, p):
@@ -104,10 +101,7 @@ func (c *converter) mountBind(mount corev1.VolumeMount, source string, options t
 	if options.SELinux != "" {
 		c.warn("%s: picket does not relabel %s; on hosts with SELinux, label it with chcon -t container_file_t", c.spell("volumes"), source)
 	}
-	if mount.ReadOnly && hasMountsBelow.MatchString(source) {
-		c.note("the file systems that are mounted below %s stay writable, unlike with Docker 25 or later. Mount only what the daemon needs, or add "+
-			"recursiveReadOnly: Enabled to a mount without propagation in the manifest", source)
-	}
+	c.convertRecursion(&mount, options)
 	kind, mustExist := corev1.HostPathUnset, !bool(options.CreateHostPath)
 	switch {
 	case path.Base(source) == "docker.sock":
@@ -124,6 +118,30 @@ func (c *converter) mountBind(mount corev1.VolumeMount, source string, options t
 		kind = c.kindOfProjectFile(source, mount.ReadOnly)
 	}
 	c.mountHostPath(mount, source, kind, mustExist)
+}
+
+// The values of bind-recursive. The fourth, "enabled", is the default.
+const (
+	recursionDisabled = "disabled"
+	recursionWritable = "writable"
+	recursionReadOnly = "readonly"
+)
+
+// convertRecursion sets what happens to the file systems that the host has mounted below the source.
+func (c *converter) convertRecursion(mount *corev1.VolumeMount, options types.ServiceVolumeBind) {
+	switch recursion := options.Recursive; {
+	case recursion == recursionDisabled:
+		dockerlike.Add(c.template.Annotations, dockerlike.AnnotationWithoutSubmounts, mount.MountPath)
+	case recursion != recursionWritable && recursion != recursionReadOnly:
+	case !mount.ReadOnly:
+		c.refuse("volumes", "recursive=%s needs a read-only mount; remove it, or make %s read-only", recursion, mount.MountPath)
+	case recursion == recursionWritable:
+		mount.RecursiveReadOnly = new(corev1.RecursiveReadOnlyDisabled)
+	case mount.MountPropagation != nil:
+		c.refuse("volumes", "recursive=%s needs the propagation rprivate, because new mounts below %s would be writable", recursion, mount.MountPath)
+	default:
+		mount.RecursiveReadOnly = new(corev1.RecursiveReadOnlyEnabled)
+	}
 }
 
 // kindOfProjectFile warns about a path such as $PWD/agent.conf. With its kind, a host that lacks the path reports that, and does not
@@ -166,7 +184,6 @@ func (c *converter) mountNamed(mount corev1.VolumeMount, key string) {
 		c.warn("%s: %s is the name of a volume. To mount the file, write ./%[2]s", c.spell("volumes"), key)
 	}
 	dir := path.Join(wellknown.NamedVolumesDir, name)
-	c.note("the volume at %s is the directory %s on each host. It outlasts the DaemonSet, and Docker's data is not copied there", mount.MountPath, dir)
 	c.mount(mount, name, corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir, Type: new(corev1.HostPathDirectoryOrCreate)}})
 }
 

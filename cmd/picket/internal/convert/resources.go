@@ -33,6 +33,9 @@ func (c *converter) convertResources() {
 	c.container.Resources = corev1.ResourceRequirements{
 		Limits: resourceList(cpus, memory), Requests: resourceList(shares, cmp.Or(reserved.MemoryBytes, s.MemReservation)),
 	}
+	if cpus > 0 && shares == 0 { // otherwise the limit would be the request, and so the weight
+		c.container.Resources.Requests[corev1.ResourceCPU] = resource.Quantity{}
+	}
 }
 
 func resourceList(cpus float64, memory types.UnitBytes) corev1.ResourceList {

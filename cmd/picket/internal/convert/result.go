@@ -39,10 +39,9 @@ type Result struct {
 	// Warnings probably need a change. Notes are differences from Docker.
 	Warnings, Notes []string
 
-	options  Options
-	objects  []manifest.Object
-	errs     []string
-	defaults []string // see noteDefaults
+	options Options
+	objects []manifest.Object
+	errs    []string
 
 	isSubstituting bool // compose-go reads a value of a compose file, and not of an env file
 
@@ -72,11 +71,15 @@ func (r *Result) report(list *[]string, format string, args ...any) {
 	}
 }
 
-// PrintAdvice prints the warnings and the notes.
-func (r *Result) PrintAdvice(w io.Writer) {
+// PrintWarnings prints the warnings, one on each line.
+func (r *Result) PrintWarnings(w io.Writer) {
 	for _, text := range r.Warnings {
 		fmt.Fprintln(w, "Warning:", text)
 	}
+}
+
+// PrintNotes prints the notes, one on each line.
+func (r *Result) PrintNotes(w io.Writer) {
 	for _, text := range r.Notes {
 		fmt.Fprintln(w, "Note:", text)
 	}
@@ -88,9 +91,6 @@ func (r *Result) finish() (err error) {
 		return errors.New(strings.Join(r.errs, "\n"))
 	}
 	r.noteReadable()
-	if len(r.defaults) > 0 {
-		r.note("unlike with Docker:\n  - %s", strings.Join(r.defaults, "\n  - "))
-	}
 	var stream bytes.Buffer
 	for _, object := range r.objects {
 		object.SetNamespace(r.options.Namespace)

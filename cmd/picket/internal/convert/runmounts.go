@@ -61,8 +61,13 @@ func parseMount(value string) (types.ServiceVolumeConfig, error) {
 	}
 	if o := m.BindOptions; o != nil {
 		v.Bind = &types.ServiceVolumeBind{Propagation: string(o.Propagation), CreateHostPath: types.OptOut(o.CreateMountpoint)}
-		if o.NonRecursive || o.ReadOnlyForceRecursive {
-			return v, errors.New("bind-recursive: " + noRecursion)
+		switch {
+		case o.NonRecursive:
+			v.Bind.Recursive = recursionDisabled
+		case o.ReadOnlyNonRecursive:
+			v.Bind.Recursive = recursionWritable
+		case o.ReadOnlyForceRecursive:
+			v.Bind.Recursive = recursionReadOnly
 		}
 	}
 	if o := m.VolumeOptions; o != nil {

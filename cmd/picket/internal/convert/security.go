@@ -109,7 +109,9 @@ func capabilities(names []string) (list []corev1.Capability) {
 
 func (c *converter) convertSecurityOption(own *corev1.SecurityContext, name, value string) {
 	switch option := name + "=" + value; {
-	case option == "no-new-privileges=false", option == "seccomp=unconfined":
+	case option == "no-new-privileges=false":
+	case option == "seccomp=unconfined":
+		own.SeccompProfile = &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeUnconfined}
 	case option == "no-new-privileges=", option == "no-new-privileges=true":
 		own.AllowPrivilegeEscalation = new(false)
 		if c.service.Privileged {
@@ -121,7 +123,7 @@ func (c *converter) convertSecurityOption(own *corev1.SecurityContext, name, val
 			c.warn("%s: the system calls of a privileged container are not filtered", c.spell("security_opt"))
 		}
 	case name == "seccomp":
-		c.refuse("security_opt", "copy the profile %s to the hosts, and name it in the manifest's seccompProfile; or use seccomp=builtin", value)
+		c.refuse("security_opt", "copy the profile %s to the hosts, and name it in the manifest's seccompProfile; or remove it, for Docker's filter", value)
 	case option == "apparmor=unconfined":
 		own.AppArmorProfile = &corev1.AppArmorProfile{Type: corev1.AppArmorProfileTypeUnconfined}
 	case option == "apparmor=docker-default":
@@ -140,7 +142,7 @@ func (c *converter) convertSecurityOption(own *corev1.SecurityContext, name, val
 func (c *converter) convertNamespaces() {
 	s := c.service
 	c.pod.HostPID, c.pod.HostIPC = s.Pid == "host", s.Ipc == "host"
-	c.pod.ShareProcessNamespace = trueOrNil(ptr.Deref(s.Init, false) && !c.pod.HostPID) // its first process reaps orphans
+	c.pod.ShareProcessNamespace = trueOrNil(ptr.Deref(s.Init, false) && !c.pod.HostPID) // see dockerlike.HasInit
 	if s.Pid != "" && !c.pod.HostPID {
 		c.refuse("pid", "only the containers of one pod share their processes; remove it, and add the container to that pod's manifest")
 	}

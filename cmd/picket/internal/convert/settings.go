@@ -28,7 +28,7 @@ var converted = strings.Fields(`image pull_policy platform runtime entrypoint co
 	tmpfs shm_size devices.source devices.target devices.permissions
 	configs.source configs.target configs.uid configs.gid configs.mode secrets.source secrets.target secrets.uid secrets.gid secrets.mode
 	volumes.type volumes.source volumes.target volumes.read_only volumes.tmpfs.size volumes.tmpfs.mode volumes.volume.subpath
-	volumes.bind.propagation volumes.bind.selinux volumes.bind.create_host_path
+	volumes.bind.propagation volumes.bind.selinux volumes.bind.create_host_path volumes.bind.recursive
 	NETWORK.name NETWORK.driver NETWORK.internal VOLUME.name VOLUME.driver VOLUME.driver_opts
 	FILE.file FILE.content FILE.environment FILE.external FILE.driver FILE.template_driver`)
 
@@ -82,7 +82,6 @@ var refusals = []report{
 	{"volumes_from", "volumes-from", "mount the same named volume or host path in both containers"},
 	{"volume_driver storage_opt", "volume-driver storage-opt", noVolumeDriver},
 	{"volumes.volume.nocopy", "", "an empty volume always gets the image's files; use an absolute path of the host instead"},
-	{"volumes.bind.recursive", "", noRecursion},
 	{"volumes.image", "", "remove it, and add a volume of the type image to the manifest"},
 	{"device_cgroup_rules", "device-cgroup-rule", "name each device, or their directory, with --device or devices"},
 	{"oom_score_adj oom_kill_disable", "oom-score-adj oom-kill-disable=", "remove it; priorityClassName: system-node-critical in the manifest protects a daemon"},
@@ -105,7 +104,6 @@ var refusals = []report{
 const (
 	noBuild        = "picket builds no images; build and push the image, and add the key image"
 	noVolumeDriver = "there are no volume drivers; mount the storage on the hosts, and use its absolute path"
-	noRecursion    = "remove it. For a read-only mount, add recursiveReadOnly: Enabled to the mount in the manifest"
 )
 
 // textFor returns what the reports say about a key, or "".

@@ -90,7 +90,7 @@ func TestEverySettingIsDocumentedAndCompared(t *testing.T) {
 		return string(text)
 	}
 	page, lines, file := read("docs/reference/docker.md"), read("scripts/compare/docker/lines"), read("scripts/compare/docker/compose.yaml")
-	notInDebiansDocker := []string{"annotation", "annotations", "health-start-interval", "start_interval", "subpath"}
+	notInDebiansDocker := []string{"annotation", "annotations", "health-start-interval", "start_interval", "subpath", "recursive"}
 	notInDockerCompose := []string{"constraints", "uid", "gid", "mode"} // only Swarm applies them
 	l := newRunLine("d")
 	l.flags.VisitAll(func(f *pflag.Flag) {

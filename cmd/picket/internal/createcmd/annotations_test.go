@@ -73,7 +73,7 @@ func TestAnnotationsOfAService(t *testing.T) {
 			daemonSet: pairs{"picket.io/protect": "true", "picket.io/wave-soak": "5m"}, pod: pairs{"prometheus.io/port": "9100"},
 		},
 		{
-			keys:      "annotations: [picket.io/progress-deadline=60]\n    healthcheck: {test: x, start_period: 20m}",
+			keys: "annotations: [picket.io/progress-deadline=60]\n    healthcheck: {test: x, start_period: 20m}", pod: pairs{"picket.io/healthcheck": "start-period=20m0s"},
 			daemonSet: pairs{"picket.io/progress-deadline": "60"},
 		},
 		{
@@ -92,6 +92,7 @@ func TestAnnotationsOfAService(t *testing.T) {
 		{keys: "deploy: {labels: [prometheus.io/scrape=true]}", advice: "deploy.labels: prometheus.io/scrape has no effect there"},
 	} {
 		ds, advice, err := convertService(t, c.keys)
+		delete(ds.Spec.Template.Annotations, dockerlike.AnnotationDefaults)
 		isPlaced := maps.Equal(ds.Annotations, c.daemonSet) && maps.Equal(ds.Spec.Template.Annotations, c.pod)
 		if err != nil || !isPlaced || !strings.Contains(advice, c.advice) {
 			t.Errorf("%s: %v\nDaemonSet: %v\npod: %v\n%s", c.keys, err, ds.Annotations, ds.Spec.Template.Annotations, advice)
@@ -111,18 +112,18 @@ func TestAnnotationsOfAService(t *testing.T) {
 func TestAnnotationFlag(t *testing.T) {
 	manifests, _, err := convertIn(t, nil, "d", "--annotation", "picket.io/waves=a=b,c=d", "--annotation=prometheus.io/scrape=true", "i")
 	got := compact(t, manifests)
-	for _, want := range []string{"DaemonSet,metadata:{annotations:{picket.io/waves:a=b,c=d}", "template:{metadata:{annotations:{prometheus.io/scrape:true}"} {
+	for _, want := range []string{"DaemonSet,metadata:{annotations:{picket.io/waves:a=b,c=d}", "template:{metadata:{annotations:{picket.io/runs-like:Docker,prometheus.io/scrape:true}"} {
 		if err != nil || !strings.Contains(got, want) {
 			t.Errorf("want %s: %v\n%s", want, err, got)
 		}
 	}
 }
 
-// The result is that of release 1.2.0. Any other template would restart the pods when an unchanged project is deployed again.
+// Users select pods by these labels.
 func TestPrometheusLabelsStayInTheirPlace(t *testing.T) {
 	ds, _, err := convertService(t, "labels: {prometheus.io/scrape: 'true', prometheus.io/port: '9115', prometheus.io/path: /stats}")
 	labels := map[string]string{"app": "a", "prometheus.io/scrape": "true", "prometheus.io/port": "9115"}
-	annotations := map[string]string{"prometheus.io/path": "/stats"}
+	annotations := map[string]string{"picket.io/runs-like": "Docker", "prometheus.io/path": "/stats"}
 	got := ds.Spec.Template.ObjectMeta
 	if err != nil || !maps.Equal(got.Labels, labels) || !maps.Equal(got.Annotations, annotations) {
 		t.Errorf("%v\nlabels: %v\nannotations: %v", err, got.Labels, got.Annotations)

@@ -121,7 +121,6 @@ func TestDifferencesAreReported(t *testing.T) {
 	cases := map[string]string{
 		`restart: "no"`: "restarts a after every exit",
 		`deploy: {restart_policy: {condition: none}}`: "restarts a after every exit",
-		`init: true`:                                  "loses the files that the container has written",
 		`hostname: web-01`:                            "all hosts are named web-01",
 		`environment: ["N={{.Task.Slot}}"]`:           "N has {{.Task.Slot}}, which every host gets as text",
 		`environment: ["L=${LEVEL}"]`:                 "can read the values of these variables: LEVEL.",
@@ -132,8 +131,6 @@ func TestDifferencesAreReported(t *testing.T) {
 		`networks: [fixed]`:                "services.a.networks: fixed.ipam: it has no effect",
 		`networks: [outer]`:                "does not join Docker's network",
 		`volumes: ["outer:/a"]`:            "outer.external: the volume starts empty",
-		`tty: true`:                        "set KUBERNETES_SERVICE_HOST to an empty value",
-		`volumes: ["/:/host:ro"]`:          "mounted below / stay writable",
 		`volumes: ["${PWD}:/config"]`:      "To distribute it from here, write ./:PATH. For data",
 		`volumes: ["${PWD}/state:/state"]`: "state is a path on each host",
 		`volumes: ["/run/podman.sock:/s"]`: "gets a directory in its place",
@@ -219,12 +216,15 @@ func TestComposeEnvFilesReplaceDotEnv(t *testing.T) {
 func TestSettingsMeanWhatTheyMeanToDocker(t *testing.T) {
 	const bind = "volumes: [{type: bind, source: /a, target: /a"
 	for keys, want := range map[string]string{
-		bind + ", bind: {create_host_path: false}}]": "annotations:{picket.io/must-exist:a}",
-		bind + ", bind: {propagation: rslave}}]":     "template:{metadata:{labels:",
-		bind + "}]":                                  "template:{metadata:{labels:",
-		"volumes: ['/a:/a:ro']":                      "template:{metadata:{labels:",
-		`entrypoint: [""], command: [sleep, "9"]`:    "[{command:[sleep,9],image",
-		"cap_drop: [cap_net_raw], cap_add: [bpf]":    "{add:[BPF],drop:[NET_RAW]}",
+		bind + ", bind: {create_host_path: false}}]":              "annotations:{picket.io/must-exist:a,",
+		bind + ", bind: {propagation: rslave}}]":                  "annotations:{picket.io/runs-like:Docker}",
+		bind + "}]":                                               "annotations:{picket.io/runs-like:Docker}",
+		"volumes: ['/a:/a:ro']":                                   "annotations:{picket.io/runs-like:Docker}",
+		bind + ", bind: {recursive: disabled}}]":                  "picket.io/without-submounts:/a}",
+		bind + ", read_only: true, bind: {recursive: writable}}]": "recursiveReadOnly:Disabled",
+		"healthcheck: {test: [NONE]}":                             "picket.io/healthcheck:none",
+		`entrypoint: [""], command: [sleep, "9"]`:                 "[{command:[sleep,9],image",
+		"cap_drop: [cap_net_raw], cap_add: [bpf]":                 "{add:[BPF],drop:[NET_RAW]}",
 	} {
 		manifests, _, err := convertIn(t, map[string]string{"compose.yaml": "services: {a: {image: i, " + keys + "}}"}, "--from-compose=compose.yaml")
 		if got := compact(t, manifests); err != nil || !strings.Contains(got, want) {

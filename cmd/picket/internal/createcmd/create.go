@@ -128,7 +128,8 @@ func (c *command) create(cmd *cobra.Command) error {
 	if c.output.OutputFlagSpecified() && !c.isForProgram && slices.ContainsFunc(r.Manifests, isSecret) {
 		r.Warnings = append(r.Warnings, "the output has a Secret: encrypt the file before you commit it")
 	}
-	r.PrintAdvice(cli.Escaping(c.streams.ErrOut))
+	r.PrintWarnings(cli.Escaping(c.streams.ErrOut))
+	r.PrintNotes(cli.Escaping(c.streams.ErrOut))
 	if dryRun != cmdutil.DryRunClient {
 		if err := c.createAll(cmd.Context(), r, dryRun == cmdutil.DryRunServer); err != nil {
 			return err

@@ -51,6 +51,8 @@ spec:
       app: node-exporter
   template:
     metadata:
+      annotations:
+        picket.io/runs-like: Docker
       labels:
         app: node-exporter
     spec:
@@ -75,7 +77,7 @@ spec:
           path: /
         name: root
 `
-	if got != want || err != nil || !strings.Contains(advice, "seccomp") {
+	if got != want || err != nil || advice != "" {
 		t.Errorf("%v\n%s%s", err, advice, got)
 	}
 }
@@ -106,25 +108,29 @@ func TestFlags(t *testing.T) {
 		"-v ./a.conf:/etc/a.conf i":                                                `data:{a.conf:a\n}.*restart-on-config:true.*{mountPath:/etc/a.conf,name:config,subPath:a.conf}`,
 		"--mount type=bind,src=./conf,dst=/etc/x i":                                "items:[{key:b.conf,path:b.conf},{key:sub_c,path:sub/c}]",
 		"--env-file env -e A=2 i":                                                  `data:{B:IiRBIg==}.*name:d-env.*env:[{name:A,value:2}],envFrom:[{secretRef:{name:d-env}}]`,
-		"--ulimit nofile=1:2 --ulimit memlock=-1 --ulimit core=0 --pids-limit 9 i": "picket.io/pids-limit:9,picket.io/ulimits:core=0,memlock=-1,nofile=1:2}",
-		"--device /dev/net/tun --device /dev/a:/dev/b:r --cgroupns host i":         "picket.io/cgroup-namespace:Host,picket.io/devices:/dev/net/tun,/dev/a:/dev/b:r}",
+		"--ulimit nofile=1:2 --ulimit memlock=-1 --ulimit core=0 --pids-limit 9 i": "picket.io/pids-limit:9,.*picket.io/ulimits:core=0,memlock=-1,nofile=1:2}",
+		"--device /dev/net/tun --device /dev/a:/dev/b:r --cgroupns host i":         "picket.io/cgroup-namespace:Host,picket.io/devices:/dev/net/tun,/dev/a:/dev/b:r,picket",
 		"--tmpfs /run --shm-size 1m i":                                             "picket.io/tmpfs:run,dev-shm",
 		"--platform linux/x86_64 i":                                                "kubernetes.io/arch:amd64",
 		"--platform linux/aarch64 i":                                               "kubernetes.io/arch:arm64",
-		"--health-cmd x --health-interval 15m --health-start-period 20m --health-start-interval 2s i": "progress-deadline:1800.*periodSeconds:900.*startupProbe:{.*failureThreshold:2147483647,periodSeconds:2,",
-		"--health-cmd x --health-interval 15m i":                                                      "startupProbe:{.*periodSeconds:5,",
-		"-e A={{.Node.Hostname}} -e B=${{.Node.Hostname}}.a i --id={{.Node.Hostname}}":                "args:[--id=$(PICKET_NODE_NAME)],env:[{name:PICKET_NODE_NAME,valueFrom:{fieldRef:{fieldPath:spec.nodeName}}},{name:A,valueFrom:{fieldRef:{fieldPath:spec.nodeName}}},{name:B,value:$$$(PICKET_NODE_NAME).a}]",
-		"--mount type=bind,src=/a,dst=/a --mount type=bind,src=/b,dst=/b,bind-create-src -v /c:/c i":  "picket.io/must-exist:a}",
-		"--privileged --device /dev/a:/dev/b i":                                                       "picket.io/must-exist:dev-a}",
-		"-v ./control:/a i":                                                                           "binaryData:{control:YX8K}",
-		"--env-file env -v ./env:/a i":                                                                "secret:{secretName:d}",
-		"-v data:/d i":                                                                                "hostPath:{path:/var/lib/picket-volumes/data,type:DirectoryOrCreate}",
-		"-v /var/run/docker.sock:/s i":                                                                "type:Socket",
-		"-l app=other -l rule=Host(a) i":                                                              "matchLabels:{app.kubernetes.io/instance:d}.*annotations:{rule:Host(a)}",
-		"--platform linux/arm64/v8 --pull always --runtime nvidia i":                                  "imagePullPolicy:Always.*kubernetes.io/arch:arm64.*runtimeClassName:nvidia",
-		"--security-opt seccomp=builtin --security-opt apparmor=a -u 1:2 i":                           "localhostProfile:a.*runAsGroup:2,runAsUser:1,seccompProfile:{type:RuntimeDefault}",
-		"-v ./a.conf:/etc/a.conf localhost/picket-host agent":                                         "privileged:true.*hostIPC:true,hostNetwork:true,hostPID:true",
-		"-h box --dns 192.0.2.1 --add-host a:192.0.2.2 -- i --dry-run=client":                         "args:[--dry-run=client].*dnsPolicy:None,hostAliases:[{hostnames:[a],ip:192.0.2.2}],hostname:box",
+		"--health-cmd x --health-interval 15m --health-start-period 20m --health-start-interval 2s i": "progress-deadline:1800.*healthcheck:start-period=20m0s,start-interval=2s,picket.*periodSeconds:900",
+		"--health-interval 1m --health-retries 5 i":                                                   "picket.io/healthcheck:interval=1m0s,retries=5,picket",
+		"--no-healthcheck i":                  "picket.io/healthcheck:none",
+		"--security-opt seccomp=unconfined i": "seccompProfile:{type:Unconfined}",
+		"--cpus 2 i":                          "limits:{cpu:2},requests:{cpu:0}",
+		"--mount type=bind,src=/a,dst=/a,ro,bind-propagation=rprivate,bind-recursive=readonly i":     "recursiveReadOnly:Enabled",
+		"-e A={{.Node.Hostname}} -e B=${{.Node.Hostname}}.a i --id={{.Node.Hostname}}":               "args:[--id=$(PICKET_NODE_NAME)],env:[{name:PICKET_NODE_NAME,valueFrom:{fieldRef:{fieldPath:spec.nodeName}}},{name:A,valueFrom:{fieldRef:{fieldPath:spec.nodeName}}},{name:B,value:$$$(PICKET_NODE_NAME).a}]",
+		"--mount type=bind,src=/a,dst=/a --mount type=bind,src=/b,dst=/b,bind-create-src -v /c:/c i": "picket.io/must-exist:a,picket",
+		"--privileged --device /dev/a:/dev/b i":                                                      "picket.io/must-exist:dev-a,picket",
+		"-v ./control:/a i":                                                                          "binaryData:{control:YX8K}",
+		"--env-file env -v ./env:/a i":                                                               "secret:{secretName:d}",
+		"-v data:/d i":                                                                               "hostPath:{path:/var/lib/picket-volumes/data,type:DirectoryOrCreate}",
+		"-v /var/run/docker.sock:/s i":                                                               "type:Socket",
+		"-l app=other -l rule=Host(a) i":                                                             "matchLabels:{app.kubernetes.io/instance:d}.*annotations:{picket.io/runs-like:Docker,rule:Host(a)}",
+		"--platform linux/arm64/v8 --pull always --runtime nvidia i":                                 "imagePullPolicy:Always.*kubernetes.io/arch:arm64.*runtimeClassName:nvidia",
+		"--security-opt seccomp=builtin --security-opt apparmor=a -u 1:2 i":                          "localhostProfile:a.*runAsGroup:2,runAsUser:1,seccompProfile:{type:RuntimeDefault}",
+		"-v ./a.conf:/etc/a.conf localhost/picket-host agent":                                        "privileged:true.*hostIPC:true,hostNetwork:true,hostPID:true",
+		"-h box --dns 192.0.2.1 --add-host a:192.0.2.2 -- i --dry-run=client":                        "args:[--dry-run=client].*dnsPolicy:None,hostAliases:[{hostnames:[a],ip:192.0.2.2}],hostname:box",
 	} {
 		manifests, _, err := convertIn(t, projectFiles, strings.Fields("d "+line)...)
 		pattern := strings.ReplaceAll(regexp.QuoteMeta(want), `\.\*`, ".*")
@@ -177,7 +183,6 @@ func TestWhatCannotBeConvertedIsNamed(t *testing.T) {
 		"d --security-opt seccomp=a.json i":                          "seccompProfile",
 		"d -m 1g --memory-swap 2g i":                                 "--memory-swap: ",
 		"d --add-host a:host-gateway i":                              "--add-host: .*Node.Hostname",
-		"d --health-interval 1s i":                                   "HEALTHCHECK",
 		"d --stop-signal NONE i":                                     "stopSignal",
 		"d -u 1 localhost/picket-host agent":                         "setpriv",
 		"d --group-add systemd-journal localhost/picket-host agent":  "setpriv the option --groups=systemd-journal",

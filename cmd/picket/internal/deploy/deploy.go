@@ -61,6 +61,7 @@ type Deployment struct {
 	fleet      *fleet
 	project    string
 	daemonSets []*appsv1.DaemonSet // all of the namespace
+	restarts   map[string]string   // the values of annotationRestartedAt by DaemonSet, see FollowTags
 }
 
 // Prepare compares the input with the fleet. It fails if the fleet has an object of that name that the project must not replace.
@@ -69,7 +70,7 @@ func Prepare(ctx context.Context, connection Connection, in Input) (*Deployment,
 	if err != nil {
 		return nil, err
 	}
-	d := &Deployment{Input: in, fleet: fleet}
+	d := &Deployment{Input: in, fleet: fleet, restarts: map[string]string{}}
 	d.project, _ = project.Of(in.Objects[0])
 	if err := d.listDaemonSets(ctx); err != nil {
 		return nil, err
@@ -80,6 +81,11 @@ func Prepare(ctx context.Context, connection Connection, in Input) (*Deployment,
 		d.Changes, errs = append(d.Changes, change), append(errs, err)
 	}
 	return d, errors.Join(errs...)
+}
+
+// HasChanges reports whether the deployment changes any object.
+func (d *Deployment) HasChanges() bool {
+	return slices.ContainsFunc(d.Changes, func(c Change) bool { return c.Differs })
 }
 
 func (d *Deployment) listDaemonSets(ctx context.Context) error {
@@ -106,6 +112,10 @@ func (d *Deployment) compare(ctx context.Context, object manifest.Object) (Chang
 	merged, differs, err := filemerge.Apply(current, object, fieldManager)
 	if err != nil || current == nil {
 		return Change{After: merged, Differs: true}, err
+	}
+	if ds, ok := merged.(*appsv1.DaemonSet); ok && d.restarts[ds.Name] != "" {
+		metav1.SetMetaDataAnnotation(&ds.Spec.Template.ObjectMeta, annotationRestartedAt, d.restarts[ds.Name])
+		differs = true
 	}
 	keepFailure(merged, current)
 	dropRemovedKeys(merged, current, object)

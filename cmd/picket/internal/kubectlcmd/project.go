@@ -3,7 +3,6 @@ package kubectlcmd
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/cli-runtime/pkg/resource"
@@ -21,6 +21,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/convert"
 	"github.com/picketd/picket/cmd/picket/internal/deploy"
 	"github.com/picketd/picket/internal/manifest"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/project"
 )
 
@@ -44,37 +45,55 @@ func prepareProject(cmd *cobra.Command, f cmdutil.Factory, streams genericioopti
 		return nil, err
 	}
 	var in deploy.Input
+	converted := &convert.Result{}
 	if isProject {
-		in, err = convertProject(cmd, f, cli.Escaping(streams.ErrOut), paths)
+		if converted, err = convertProject(cmd, f, paths); err == nil {
+			in = deploy.Input{Objects: converted.Checked.File.Objects, DaemonSets: converted.DaemonSets}
+		}
 	} else {
 		in, isProject = convertedManifests(cmd, f, manifests)
 	}
 	if err != nil || !isProject {
 		return nil, err
 	}
+
 	d, err := deploy.Prepare(cmd.Context(), f, in)
-	return &projectCommand{cmd, f, streams, d}, err
+	if err != nil {
+		return nil, err
+	}
+	p := &projectCommand{cmd, f, streams, d}
+	if cmd.Name() == "delete" {
+		return p, nil
+	}
+
+	advice := cli.Escaping(streams.ErrOut)
+	converted.PrintWarnings(advice)
+	if d.HasChanges() { // otherwise the last deployment has printed them
+		converted.PrintNotes(advice)
+	}
+	return p, d.FollowTags(cmd.Context(), p.findPushed, advice)
 }
 
-func convertProject(cmd *cobra.Command, f cmdutil.Factory, advice io.Writer, paths []string) (deploy.Input, error) {
+func (p *projectCommand) findPushed(ctx context.Context, daemonSet types.NamespacedName) (whyinfo.PushedTags, error) {
+	client, err := p.factory.KubernetesClientSet()
+	if err != nil {
+		return whyinfo.PushedTags{}, err
+	}
+	return cli.FetchPushed(ctx, client.Discovery().RESTClient(), daemonSet)
+}
+
+func convertProject(cmd *cobra.Command, f cmdutil.Factory, paths []string) (*convert.Result, error) {
 	if i := slices.IndexFunc(flagsForManifests, cmd.Flags().Changed); i >= 0 {
-		return deploy.Input{}, cmdutil.UsageErrorf(cmd, "--%s cannot be used with a compose file", flagsForManifests[i])
+		return nil, cmdutil.UsageErrorf(cmd, "--%s cannot be used with a compose file", flagsForManifests[i])
 	}
 	if cmd.Flags().NArg() > 0 {
-		return deploy.Input{}, cmdutil.UsageErrorf(cmd, "unexpected argument %q: the command applies to the whole project", cmd.Flags().Arg(0))
+		return nil, cmdutil.UsageErrorf(cmd, "unexpected argument %q: the command applies to the whole project", cmd.Flags().Arg(0))
 	}
 	namespace, _, err := f.ToRawKubeConfigLoader().Namespace()
 	if err != nil {
-		return deploy.Input{}, err
+		return nil, err
 	}
-	r, err := convert.Compose(cmd.Context(), paths, nil, convert.Options{Namespace: namespace})
-	if err != nil {
-		return deploy.Input{}, err
-	}
-	if cmd.Name() != "delete" {
-		r.PrintAdvice(advice)
-	}
-	return deploy.Input{Objects: r.Checked.File.Objects, DaemonSets: r.DaemonSets}, nil
+	return convert.Compose(cmd.Context(), paths, nil, convert.Options{Namespace: namespace})
 }
 
 // convertedManifests returns the input if a conversion has printed all manifests, unless a flag asks for kubectl's behavior.

@@ -1,0 +1,45 @@
+package image
+
+import (
+	"math"
+	"slices"
+
+	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+
+	"github.com/picketd/picket/internal/spec/dockerlike"
+)
+
+// HealthCheck is the HEALTHCHECK of an image.
+type HealthCheck struct {
+	// Command is empty if the image has no check.
+	Command  []string
+	Schedule dockerlike.Schedule
+}
+
+// healthCheckOf reads the check from an image's configuration.
+func healthCheckOf(config dockerspec.DockerOCIImageConfigExt) HealthCheck {
+	h := config.Healthcheck
+	if h == nil {
+		return HealthCheck{}
+	}
+	check := HealthCheck{Schedule: dockerlike.Schedule{
+		Interval:      max(h.Interval, 0),
+		Timeout:       max(h.Timeout, 0),
+		Retries:       int32(min(max(h.Retries, 0), math.MaxInt32)),
+		StartPeriod:   max(h.StartPeriod, 0),
+		StartInterval: max(h.StartInterval, 0),
+	}}
+
+	shell := config.Shell
+	if len(shell) == 0 {
+		shell = []string{"/bin/sh", "-c"}
+	}
+	switch {
+	case len(h.Test) < 2: // such as NONE
+	case h.Test[0] == "CMD":
+		check.Command = h.Test[1:]
+	case h.Test[0] == "CMD-SHELL":
+		check.Command = slices.Concat(shell, h.Test[1:])
+	}
+	return check
+}
