@@ -3,10 +3,10 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log"
 	"os"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -16,38 +16,68 @@ type protector interface {
 	protect(ctx context.Context, p protection) error
 }
 
-// protection is how a system treats an update that crashes. With the zero value, it does not roll back.
+// protection is how a system treats a bad update. With the zero value, it does not roll back.
 type protection struct {
 	on       bool
 	restarts int // how many the system allows first, as far as it can
+	// checked gives the daemon a health check: a connection to checkedPort every second, of which three may fail.
+	checked bool
+}
+
+const (
+	checkedPort, wrongPort = "9099", "9098"
+	checkCommand           = "nc 127.0.0.1 " + checkedPort + " </dev/null"
+	// badSuffix ends the record of a bad version.
+	badSuffix = "-bad"
+)
+
+// probeArgs returns the arguments of the probe. With a health check, the bad version listens on the wrong port.
+func (p protection) probeArgs(record string) []string {
+	switch {
+	case !p.checked:
+		return []string{record}
+	case strings.HasSuffix(record, badSuffix):
+		return []string{record, ":" + wrongPort}
+	}
+	return []string{record, ":" + checkedPort}
 }
 
 // badUpdate is one way to measure a bad update, with the rows of its results.
 type badUpdate struct {
-	restarts         int
-	rollback, outage *row
+	name string
+	protection
+	rollback, outage *row // outage may be nil
 }
 
-var badUpdates = []badUpdate{{0, rowRollback, rowOutage}, {5, rowLateRollback, rowLateOutage}}
+var badUpdates = []badUpdate{
+	{"crash", protection{on: true}, rowRollback, rowOutage},
+	{"crashes", protection{on: true, restarts: 5}, rowLateRollback, rowLateOutage},
+	{"unhealthy", protection{on: true, checked: true}, rowUnhealthy, nil},
+}
 
 // rollbackCalm is how long the old version must run on all hosts before a rollback counts as finished.
 const rollbackCalm = 4 * time.Second
 
-// measureBadUpdate creates a daemon, and updates it to a version that exits at its start. It cannot share the daemon of the other rows:
-// picket does not return to a version that was killed twice right after its update.
+// measureBadUpdate creates a daemon, and updates it to a version that exits at its start or fails its health check. It cannot share
+// the daemon of the other rows: picket does not return to a version that was killed twice right after its update.
 func (l lifecycle) measureBadUpdate(ctx context.Context, s protector, u badUpdate, r *results) error {
-	l.daemon += fmt.Sprint("-restarts-", u.restarts)
+	l.daemon += "-" + u.name
 	file := recordDir + "/" + l.daemon
+	if err := s.protect(ctx, protection{checked: u.checked}); err != nil {
+		return err
+	}
 	if err := l.create(ctx, l.daemon, file); err != nil {
 		return err
 	}
 	if _, err := awaitStarts(ctx, l.hosts, file, 1); err != nil {
 		return err
 	}
-	bad := file + "-bad"
-	err := errors.Join(each(l.hosts, func(h *machine) error { return h.write(bad+".crash", "") }),
-		s.protect(ctx, protection{on: true, restarts: u.restarts}), sleep(ctx, 3*l.pause))
-	if err != nil {
+	bad := file + badSuffix
+	var err error
+	if !u.checked {
+		err = each(l.hosts, func(h *machine) error { return h.write(bad+".crash", "") })
+	}
+	if err = errors.Join(err, s.protect(ctx, u.protection), sleep(ctx, 3*l.pause)); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -72,7 +102,9 @@ func (l lifecycle) measureBadUpdate(ctx context.Context, s protector, u badUpdat
 	}
 	log.Printf("%s: starts of the bad version by host: %v", l.id, countStarts(l.hosts, bad))
 	r.add(l.contender, u.rollback, restored.Sub(began).Seconds())
-	r.add(l.contender, u.outage, outage.Seconds())
+	if u.outage != nil {
+		r.add(l.contender, u.outage, outage.Seconds())
+	}
 	if err := errors.Join(s.protect(ctx, protection{}), l.remove(ctx, l.daemon)); err != nil {
 		return err
 	}

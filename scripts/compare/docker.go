@@ -25,20 +25,20 @@ const projectDir = "/var/tmp/project"
 
 // listedForDocker matches the differences on docs/reference/docker.md, in the form "subject: picket's value | Docker's value".
 var listedForDocker = regexp.MustCompile(`^(` + strings.Join([]string{
-	`process Seccomp: 0 \| 2`,
-	`env KUBERNETES_\w+: .* \| none`, `mount (/dev/termination-log|/var/run/secrets/kubernetes.io/serviceaccount): .* \| none`,
-	`cgroup cpu/cpu.shares: \[\d+ \] \| \[1024 \]`, `process self/oom_score_adj: (1000|999) \| 0`,
+	`cgroup cpu/cpu.shares: \[102 \] \| \[1024 \]`, // deploy.resources.reservations.cpus
 	`cgroup memory/memory.memsw.limit_in_bytes: \[50331648 \] \| \[100663296 \]`,
-	`cgroup memory/memory.soft_limit_in_bytes: \d{19} \| (16777216|33554432)`,
-	`process Cap\w+: 000001ff\w+ \| 0000003f\w+`, // Debian's Docker does not know the newest capabilities
 	`namespace cgroup: host \| own`, `mount /sys/fs/cgroup/\w+: .* master \| .*`,
 	`resolver: .* \| \[nameserver 127.0.0.11 .*`,
-	`after the crash, starts in /(owned|declared-volume): 1 \| 2`, `after the update, starts in /declared-volume: 1 \| 3`,
-	`after the crash, starts in /dev/shm: 2 \| 1`,
-	`size /a: .*`, `(mount|size) /dev/other: .*`, `mount /sbin/docker-init: none .*`,
-	`mount /(anonymous|declared-volume|new|owned): \w+ rw,relatime \| \w+ rw,relatime (master|shared)`,
-	`mount (/run/secrets/password|/etc/conf.d): tmpfs ro,\S+ \| \w+ ro,\S+`, // that directory has the file of a secret
-	`mount /etc/hosts: \w+ rw,\S+ \| \w+ ro,\S+`, `mount /proc/interrupts: .* \| none`,
+	`(mount|size) /dev/other: .*`,
+	`mount /(anonymous|declared-volume|new|owned|var/log/datadog|var/run/s6): \w+ rw,relatime \| \w+ rw,relatime (master|shared)`,
+	`mount /sbin/docker-init: \w+ ro,relatime \| \w+ ro,relatime master`,                 // nothing can be mounted below a file
+	`mount (/run/secrets/password|/etc/conf.d|/etc/\w+.key): tmpfs ro,\S+ \| \w+ ro,\S+`, // that directory has the file of a secret
+	`file /etc/readable.key: -rw-r--r-- 0:0 \| -rw------- 1000:0`,
+
+	// Debian's Docker 20.10 differs from later releases.
+	`mount /host/\S+: \S+ ro,.* \| \S+ rw,.*`,
+	`process Cap\w+: 000001ff\w+ \| 0000003f\w+`,
+	`mount /proc/interrupts: .* \| none`,
 	`cgroup devices/devices.list: .* c 5:0 rwm c 5:2 rwm \] \| .* c 5:0 rwm c 5:1 rwm c 5:2 rwm \]`,
 }, "|") + `)$`)
 
@@ -46,7 +46,10 @@ var listedForDocker = regexp.MustCompile(`^(` + strings.Join([]string{
 type dockerCase struct{ name, docker, picket string }
 
 // dockerHost has picketd and dockerd.
-type dockerHost struct{ *machine }
+type dockerHost struct {
+	*machine
+	fleet *fleet
+}
 
 // compareDocker runs docker run lines and compose services under picket and under Docker, on one host, and fails for every difference
 // that is not listed. Then it tries the published lines and files.
@@ -56,7 +59,7 @@ func compareDocker(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return err
 	}
-	h := dockerHost{f.hosts[0]}
+	h := dockerHost{f.hosts[0], f}
 	cases, err := h.prepare(ctx, "scripts/compare/docker")
 	if err != nil {
 		return err
@@ -96,9 +99,10 @@ func (h dockerHost) useProject(dir string) error {
 	return errors.Join(os.RemoveAll(h.dir+projectDir), os.CopyFS(h.dir+projectDir, os.DirFS(dir)), h.fixModes())
 }
 
-// fixModes gives the files the modes of a checkout, whatever the umask.
+// fixModes gives the files the modes of a checkout, whatever the umask. A key belongs to the user 1000 alone.
 func (h dockerHost) fixModes() error {
-	return h.do(context.Background(), "chmod", "-R", "u=rwX,go=rX", projectDir)
+	_, err := h.shell(context.Background(), "chmod -R u=rwX,go=rX . && find . -name '*.key' -exec chmod 600 {} + -exec chown 1000 {} +")
+	return err
 }
 
 // prepare starts dockerd, and returns the cases of a directory.
@@ -107,10 +111,14 @@ func (h dockerHost) prepare(ctx context.Context, dir string) (cases []dockerCase
 	if err := errors.Join(err, h.useProject(dir), h.startDockerd(ctx)); err != nil {
 		return nil, err
 	}
+	if err := h.loadStandIns(ctx); err != nil {
+		return nil, err
+	}
 	for line := range strings.Lines(string(lines)) {
 		line = strings.TrimSpace(line)
 		if !strings.HasPrefix(line, "#") {
-			cases = append(cases, dockerCase{line, "docker run --detach " + line, "inspect " + line})
+			forDocker := strings.ReplaceAll(line, "bind-recursive=disabled", "bind-nonrecursive") // its name in Docker 20.10
+			cases = append(cases, dockerCase{line, "docker run --detach " + forDocker, "inspect " + line})
 		}
 	}
 	services, err := h.shell(ctx, "docker-compose config --services")

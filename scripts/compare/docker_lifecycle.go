@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// compareLifecycle runs a compose project through its start, a crash and an update, under both systems.
+// compareLifecycle runs a compose project through its start, a crash, a reboot and an update, under both systems.
 func (h dockerHost) compareLifecycle(ctx context.Context, report *differences) error {
 	const onThisHost = `printf 'services: {counter: {deploy: {placement: {constraints: [node.hostname == %s]}}}}' >host.yaml; `
 	if err := h.useProject("scripts/compare/docker/lifecycle"); err != nil {
@@ -27,15 +27,26 @@ func (h dockerHost) compareLifecycle(ctx context.Context, report *differences) e
 		return err
 	}
 	ours, err := h.followLifecycle(ctx, "picket apply -n lifecycle -f compose.yaml -f host.yaml", func() facts { return h.readFacts("lifecycle") })
-	report.add(podCase{name: "a crash and an update", mustStart: true}, ours, theirs)
+	report.add(podCase{name: "a crash, a reboot and an update", mustStart: true}, ours, theirs)
 	return err
 }
 
-// followLifecycle deploys the project twice, and collects what its containers print.
+// followLifecycle deploys the project, reboots the host and deploys a change. It collects what the containers print.
 func (h dockerHost) followLifecycle(ctx context.Context, deploy string, read func() facts) (facts, error) {
+	deployWith := func(variables string) error {
+		_, err := h.shell(ctx, "printf '"+variables+"' >counter.env && "+deploy)
+		return err
+	}
 	seen := facts{}
-	for _, step := range []struct{ variables, awaited string }{{`CHANGED=1\nREMOVED=1`, "crash"}, {"CHANGED=2", "update"}} {
-		if _, err := h.shell(ctx, "printf '"+step.variables+"' >counter.env && "+deploy); err != nil {
+	for _, step := range []struct {
+		awaited string
+		cause   func() error
+	}{
+		{"crash", func() error { return deployWith(`CHANGED=1\nREMOVED=1`) }},
+		{"reboot", func() error { return h.reboot(ctx) }},
+		{"update", func() error { return deployWith("CHANGED=2") }},
+	} {
+		if err := step.cause(); err != nil {
 			return nil, err
 		}
 		err := await(ctx, 100*time.Millisecond, func() error {
@@ -50,6 +61,26 @@ func (h dockerHost) followLifecycle(ctx context.Context, deploy string, read fun
 		}
 	}
 	return seen, nil
+}
+
+// reboot cuts the host's power, and starts both systems again.
+func (h dockerHost) reboot(ctx context.Context) error {
+	if err := sleep(ctx, 2*time.Second); err != nil { // both systems save the state of a new container meanwhile
+		return err
+	}
+	if err := errors.Join(h.fleet.control.ip("link delete "+h.name), h.powerOff()); err != nil {
+		return err
+	}
+	if err := h.fleet.powerOn(h.machine); err != nil {
+		return err
+	}
+	if err := errors.Join(h.fleet.plugIn(h.machine), startContainerd(ctx, h.machine, withoutCRI)); err != nil {
+		return err
+	}
+	if err := errors.Join(h.serve(ctx, "picketd"), h.startDockerd(ctx)); err != nil {
+		return err
+	}
+	return await(ctx, 100*time.Millisecond, func() error { return h.do(ctx, "picket", "get", "--raw=/readyz") })
 }
 
 var helpFlag = regexp.MustCompile(`(?m)^ +(?:-\w, )?(--[\w-]+)`)

@@ -63,7 +63,7 @@ func startFleet(ctx context.Context, c contender, o options) (*fleet, error) {
 		if err := errors.Join(f.images.copyTo(m), os.MkdirAll(m.dir+recordDir, 0o755)); err != nil {
 			return f, err
 		}
-		if err := m.powerOn("picket-compare-" + filepath.Base(f.dir) + "-" + m.name); err != nil {
+		if err := f.powerOn(m); err != nil {
 			return f, err
 		}
 	}
@@ -83,17 +83,21 @@ func (f *fleet) machines() []*machine {
 	return append([]*machine{f.control}, f.hosts...)
 }
 
+func (f *fleet) powerOn(m *machine) error {
+	return m.powerOn("picket-compare-" + filepath.Base(f.dir) + "-" + m.name)
+}
+
 func (f *fleet) connect() error {
-	up := func(m *machine) error {
-		return m.ip("link set lo up", "addr add "+m.address+"/24 dev eth0", "link set eth0 up")
-	}
-	if err := errors.Join(f.control.ip("link add eth0 address 02:00:00:00:00:10 type bridge"), up(f.control)); err != nil {
+	if err := errors.Join(f.control.ip("link add eth0 address 02:00:00:00:00:10 type bridge"), f.control.raiseLinks()); err != nil {
 		return err
 	}
-	return each(f.hosts, func(h *machine) error {
-		err := f.control.ip("link add "+h.name+" type veth peer name eth0 netns "+h.pid(), "link set "+h.name+" master eth0 up")
-		return errors.Join(err, up(h))
-	})
+	return each(f.hosts, f.plugIn)
+}
+
+// plugIn connects a host to the bridge.
+func (f *fleet) plugIn(h *machine) error {
+	err := f.control.ip("link add "+h.name+" type veth peer name eth0 netns "+h.pid(), "link set "+h.name+" master eth0 up")
+	return errors.Join(err, h.raiseLinks())
 }
 
 func (f *fleet) awaitReady(ctx context.Context, want int) error {
@@ -146,6 +150,7 @@ func startContainerd(ctx context.Context, m *machine, config string) error {
 type images struct {
 	dir     string
 	probeID string
+	probe   runtimetest.Image
 }
 
 // buildImages builds the daemon's image, and a stand-in for Kubernetes' pause image: a static C program that sleeps.
@@ -166,6 +171,7 @@ func buildImages(o options, source string) (images, error) {
 	if o.docker {
 		probe = dockerProbeImage(probe)
 	}
+	i.probe = probe
 	i.probeID, err = i.write(probeArchive, probeImage, probe)
 	return i, err
 }

@@ -125,6 +125,10 @@ func (m *machine) serve(ctx context.Context, args ...string) error {
 // ip runs iproute2 commands in the machine's network. They may name other machines by their pid.
 func (m *machine) ip(commands ...string) error { return sandbox.IP(m.network(), commands...) }
 
+func (m *machine) raiseLinks() error {
+	return m.ip("link set lo up", "addr add "+m.address+"/24 dev eth0", "link set eth0 up")
+}
+
 func (m *machine) network() string { return "/proc/" + m.pid() + "/ns/net" }
 
 // api returns a client for a server on the machine, at a Unix socket or a TCP address.

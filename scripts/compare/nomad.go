@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 )
 
 // nomadCommon and nomadClient switch off everything that would contact another service: update checks, Consul, Vault and cloud metadata.
@@ -57,7 +58,7 @@ const nomadJob = `job "%[1]s" {
     stagger = "1ms"
     min_healthy_time = "%[5]s"
     auto_revert = %[6]t
-    health_check = "task_states"
+    health_check = "%[8]s"
   }
   group "probe" {
     restart {
@@ -65,6 +66,7 @@ const nomadJob = `job "%[1]s" {
       delay = "0s"
       mode = "fail"
     }
+    %[9]s
     task "probe" {
       driver = "docker"
       config {
@@ -89,6 +91,21 @@ const nomadJob = `job "%[1]s" {
   }
 }
 `
+
+// nomadCheck is the closest that Nomad has to Docker's health check without Consul, which it needs for a command.
+const nomadCheck = `network {
+      port "checked" { static = ` + checkedPort + ` }
+    }
+    service {
+      provider = "nomad"
+      port = "checked"
+      check {
+        type = "tcp"
+        interval = "1s"
+        timeout = "1s"
+        check_restart { limit = 3 }
+      }
+    }`
 
 // nomad has one server and three clients, without TLS or ACLs.
 type nomad struct {
@@ -121,7 +138,13 @@ func (n *nomad) create(ctx context.Context, daemon, record string) error {
 	if n.protection.on { // the crash after the last restart fails the deployment
 		healthyTime, restarts = "2s", n.protection.restarts
 	}
-	if err := n.server.write(file, fmt.Sprintf(nomadJob, daemon, record, recordDir, probeImage, healthyTime, n.protection.on, restarts)); err != nil {
+	judge, check := "task_states", ""
+	if n.protection.checked {
+		judge, check = "checks", nomadCheck
+	}
+	args := strings.Join(n.protection.probeArgs(record), `", "`)
+	job := fmt.Sprintf(nomadJob, daemon, args, recordDir, probeImage, healthyTime, n.protection.on, restarts, judge, check)
+	if err := n.server.write(file, job); err != nil {
 		return err
 	}
 	return n.server.do(ctx, "nomad", "job", "run", "-detach", file)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/picketd/picket/internal/pki"
@@ -26,6 +27,35 @@ runtime:
 // picket runs with its default settings, but keeps all logs. All hosts are doors, which do more work than plain hosts.
 type picket struct {
 	daemonSets
+	protection protection
+}
+
+const checkedProject = `name: %[1]s
+services:
+  %[1]s:
+    image: %[2]s
+    pull_policy: never
+    network_mode: host
+    command: %[3]s
+    volumes: ["%[4]s:%[4]s"]
+    healthcheck: {test: %[5]q, interval: 1s, timeout: 1s, retries: 3}
+`
+
+// create deploys a daemon with a health check from a compose file.
+func (p *picket) create(ctx context.Context, daemon, record string) error {
+	if !p.protection.checked {
+		return p.daemonSets.create(ctx, daemon, record)
+	}
+	const file = "/var/tmp/compose.yaml"
+	command := strings.Join(p.protection.probeArgs(record), " ")
+	if err := p.on.write(file, fmt.Sprintf(checkedProject, daemon, probeImage, command, recordDir, checkCommand)); err != nil {
+		return err
+	}
+	return p.on.do(ctx, "picket", "apply", "-f", file)
+}
+
+func (p *picket) update(ctx context.Context, daemon, record string) error {
+	return p.create(ctx, daemon, record)
 }
 
 func (p *picket) start(ctx context.Context, f *fleet) error {
@@ -60,6 +90,7 @@ func (p *picket) start(ctx context.Context, f *fleet) error {
 }
 
 func (p *picket) protect(ctx context.Context, to protection) error {
+	p.protection = to
 	err := p.on.do(ctx, "picket", "protect", fmt.Sprint("--off=", !to.on))
 	if err != nil || !to.on {
 		return err

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -31,10 +33,10 @@ type swarm struct {
 	// hostNetwork starts containers faster than the default bridge, but Swarm then waits 2 seconds before it stops a task.
 	hostNetwork bool
 
-	protected bool
-	manager   *machine
-	client    *http.Client
-	image     string // an ID: with a tag, a worker first asks the registry
+	protection protection
+	manager    *machine
+	client     *http.Client
+	image      string // an ID: with a tag, a worker first asks the registry
 }
 
 func (s *swarm) start(ctx context.Context, f *fleet) error {
@@ -64,12 +66,15 @@ func (s *swarm) create(ctx context.Context, daemon, record string) error {
 	if s.hostNetwork {
 		args = append(args, "--network=host")
 	}
-	return s.manager.do(ctx, append(args, s.image, record)...)
+	if s.protection.checked {
+		args = append(args, "--health-cmd="+checkCommand, "--health-interval=1s", "--health-timeout=1s", "--health-retries=3")
+	}
+	return s.manager.do(ctx, slices.Concat(args, []string{s.image}, s.protection.probeArgs(record))...)
 }
 
 func (s *swarm) update(ctx context.Context, daemon, record string) error {
-	args := []string{"docker", "service", "update", "--detach", "--no-resolve-image", "--args", record, daemon}
-	if s.protected { // the delay keeps the bad version on one host
+	args := []string{"docker", "service", "update", "--detach", "--no-resolve-image", "--args", strings.Join(s.protection.probeArgs(record), " "), daemon}
+	if s.protection.on { // the delay keeps the bad version on one host
 		args = append(args, "--update-failure-action=rollback", "--update-monitor=2s", "--update-delay=2s")
 	}
 	return s.manager.do(ctx, args...)
@@ -77,7 +82,7 @@ func (s *swarm) update(ctx context.Context, daemon, record string) error {
 
 // protect cannot allow restarts: Swarm counts the first exit of an updated task as a failure, whatever its restart policy is.
 func (s *swarm) protect(_ context.Context, p protection) error {
-	s.protected = p.on
+	s.protection = p
 	return nil
 }
 

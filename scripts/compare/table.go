@@ -43,6 +43,7 @@ var (
 	rowOutage        = &row{"Time without the daemon in that update, summed over the hosts", "s", false}
 	rowLateRollback  = &row{"Rollback of a bad update with five restarts allowed", "s", false}
 	rowLateOutage    = &row{"Time without the daemon with these restarts, summed over the hosts", "s", false}
+	rowUnhealthy     = &row{"Rollback of an update whose health check fails", "s", true}
 	rowShortCPU      = &row{"A host's CPU time per GB of output, in lines of 100 bytes", "s", false}
 	rowShortRate     = &row{"Highest rate of such lines", perSecond, false}
 	rowLongCPU       = &row{"A host's CPU time per GB of output, in lines of 4,000 bytes", "s", false}
@@ -55,7 +56,8 @@ var (
 	rowControlCPU    = &row{"Idle CPU of the control plane", "%", false}
 
 	allRows = []*row{
-		rowCreate, rowCommand, rowUpdate, rowGap, rowRestart, rowSecondRestart, rowRollback, rowOutage, rowLateRollback, rowLateOutage, rowLost,
+		rowCreate, rowCommand, rowUpdate, rowGap, rowRestart, rowSecondRestart, rowRollback, rowOutage, rowLateRollback, rowLateOutage,
+		rowUnhealthy, rowLost,
 		rowShortCPU, rowShortRate, rowLongCPU, rowLongRate,
 		rowMemory, rowAgentMemory, rowCPU, rowControlMemory, rowControlCPU,
 	}

@@ -89,6 +89,13 @@ services:
       - {type: tmpfs, target: /memory, tmpfs: {size: 1m}}
     configs: [declared]
     secrets: [password]
+  key:
+    <<: *probe
+    user: "1000"
+    volumes: ["./private.key:/etc/private.key:ro"]
+  readable:
+    <<: *probe
+    volumes: ["./private.key:/etc/readable.key:ro"]
 networks:
   back:
 volumes:

@@ -1,5 +1,5 @@
-// Command inspect prints what a container has been given, as lines of a subject, a tab and a value. It changes nothing. Its first argument
-// is "exit" or "stay"; the others are the paths of volumes.
+// Command inspect prints what a container has been given, as lines of a subject, a tab and a value. It changes nothing on the host. Its
+// first argument is "exit" or "stay"; the others are the paths of volumes.
 package main
 
 import (

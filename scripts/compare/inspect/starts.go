@@ -14,7 +14,7 @@ func countStarts(counter string) {
 			starts[dir] = len(earlier) + 1
 		}
 	}
-	when := map[int]string{1: "start", 2: "crash", 3: "update"}[starts[counter]]
+	when := map[int]string{1: "start", 2: "crash", 3: "reboot", 4: "update"}[starts[counter]]
 	for _, dir := range os.Args[1:] {
 		put("after the "+when+", starts in "+dir, starts[dir])
 	}
