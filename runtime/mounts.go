@@ -88,7 +88,7 @@ func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 		}
 	}
 	if m.Relabel {
-		if err := setSELinuxLabel(m.Source, s.Linux.MountLabel); err != nil {
+		if err := setSELinuxLabel(m.Source, m.fileLabel(s.Linux.MountLabel)); err != nil {
 			return specs.Mount{}, err
 		}
 	}
@@ -106,6 +106,14 @@ func specMount(s *oci.Spec, m Mount) (specs.Mount, error) {
 	}
 	options := append([]string{bind, mode}, flags...)
 	return specs.Mount{Destination: m.Destination, Type: "bind", Source: m.Source, Options: options}, nil
+}
+
+// fileLabel returns the SELinux label of the mount's files, for a container whose own files have the label own.
+func (m Mount) fileLabel(own string) string {
+	if kind, _, hasCategories := strings.Cut(own, ":s0:"); hasCategories && m.ofSeveralPods {
+		return kind + ":s0"
+	}
+	return own
 }
 
 // applyPropagation returns the propagation option of a mount, and sets the propagation of the container's root to allow it.

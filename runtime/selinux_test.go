@@ -27,3 +27,14 @@ func TestSELinuxContexts(t *testing.T) {
 		t.Errorf("two pods have level %s", other)
 	}
 }
+
+// The next pod is prepared while the old pod runs, and must not take the volume from it.
+func TestAKeptVolumeHasNoCategories(t *testing.T) {
+	const own = "system_u:object_r:container_file_t:s0:c1,c2"
+	if got := (Mount{ofSeveralPods: true}).fileLabel(own); got != "system_u:object_r:container_file_t:s0" {
+		t.Errorf("a kept volume has the label %s", got)
+	}
+	if got := (Mount{}).fileLabel(own); got != own {
+		t.Errorf("a volume of the pod has the label %s", got)
+	}
+}

@@ -124,6 +124,9 @@ type Mount struct {
 	// Relabel marks files that belong to the pod. They get the container's SELinux file label, if any. Other files keep their labels, and
 	// the restrictions of the host's mount, such as ro and noexec.
 	Relabel bool
+
+	// ofSeveralPods is set for a volume that the next pod gets while this one runs. Its label has no categories, so that both can use it.
+	ofSeveralPods bool
 }
 
 // Resources are the limits of a pod or a container.

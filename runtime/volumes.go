@@ -45,7 +45,7 @@ func (c Config) declaredVolumes(key string, ctr ContainerConfig, img *image.Unpa
 		if ctr.KeptVolumes != nil {
 			source = filepath.Join(ctr.KeptVolumes.Dir, url.PathEscape(path))
 		}
-		mounts = append(mounts, Mount{Source: source, Destination: path, Relabel: true})
+		mounts = append(mounts, Mount{Source: source, Destination: path, Relabel: true, ofSeveralPods: ctr.KeptVolumes != nil})
 	}
 	return mounts
 }
