@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -54,7 +56,11 @@ func TestACanaryFailsWhenDockerWouldCallItUnhealthy(t *testing.T) {
 					return
 				}
 
-				f.Within(test.rolledBackFrom+5*second, "the rollback", func() bool { return revisionmeta.HasFailed(f.door.DaemonSet("web")) })
+				f.Within(test.rolledBackFrom, "the warning", func() bool {
+					outlook := statusof.DaemonSet(f.door.DaemonSet("web").Status, failure.ConditionAtRisk)
+					return test.from > 0 || strings.Contains(outlook.Message, "when its health check has used up its retries")
+				})
+				f.Within(test.rolledBackFrom+5*second-time.Since(began), "the rollback", func() bool { return revisionmeta.HasFailed(f.door.DaemonSet("web")) })
 				if took := time.Since(began); took < test.rolledBackFrom {
 					t.Errorf("the update has failed after only %s", took)
 				}

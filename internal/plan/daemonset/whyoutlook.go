@@ -10,6 +10,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/trial"
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -94,6 +95,9 @@ func (s *Status) describeTrouble(ds *appsv1.DaemonSet) string {
 		text += " (" + CauseOfTrouble(s.Code.String()).Reason + ")"
 	}
 	var limits []string
+	if s.Code == CodeProbe && !t.WasDown && dockerlike.HasDefaults(ds.Spec.Template.Annotations) {
+		limits = append(limits, "when its health check has used up its retries")
+	}
 	if !t.FailsAt.IsZero() {
 		limits = append(limits, "at "+formatTime(t.FailsAt)+" unless it becomes available")
 	}
