@@ -108,6 +108,9 @@ type KeptVolumes struct {
 // HealthCheck is the HEALTHCHECK of an image.
 type HealthCheck = image.HealthCheck
 
+// HealthSchedule has the times and the retries of a HealthCheck.
+type HealthSchedule = image.HealthSchedule
+
 // Mount is a bind mount from the host, or a tmpfs when Source is "tmpfs".
 type Mount struct {
 	Source      string

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/history"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -38,6 +39,9 @@ func enableOwnRoutes(o *api.Options) {
 	o.FailureLog = func(context.Context, types.NamespacedName, int64) (string, error) { return "", nil }
 	o.RemoveImages = func(context.Context, []string, bool, string) ([]string, error) { return nil, nil }
 	o.History = func(context.Context) (history.List, error) { return history.List{}, nil }
+	o.FindPushed = func(context.Context, types.NamespacedName) (whyinfo.PushedTags, error) {
+		return whyinfo.PushedTags{}, nil
+	}
 	o.Comparison = func(types.NamespacedName) anomaly.Result { return anomaly.Result{} }
 	o.RunQuery = func(context.Context, string, []wavecheck.Target) ([]wavecheck.Result, error) { return nil, nil }
 	o.Changes = func(*appsv1.DaemonSet, *appsv1.ControllerRevision, *appsv1.ControllerRevision) []revisionmeta.Difference {

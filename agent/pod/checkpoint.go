@@ -13,7 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/picketd/picket/internal/manifest"
-	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
@@ -149,7 +149,7 @@ func (m *machine) toCheckpoint(status corev1.PodStatus) checkpoint {
 // never end.
 func withoutDerivedConditions(status corev1.PodStatus) corev1.PodStatus {
 	status.Conditions = slices.DeleteFunc(slices.Clone(status.Conditions), func(c corev1.PodCondition) bool {
-		return c.Type == daemonset.PodUnstable || c.Type == daemonset.PodUnhealthy
+		return c.Type == manifest.PodUnstable || c.Type == dockerlike.PodUnhealthy
 	})
 	return status
 }

@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/dockerlike"
@@ -54,7 +53,7 @@ func (x *executor) healthCheckOf(ctx context.Context, a action) (*healthCheck, e
 			check.Command = append(check.Command, strings.ReplaceAll(word, "$", "$$"))
 		}
 	}
-	check.Schedule = schedule.Or(ofImage.Schedule).Or(dockerlike.DefaultSchedule)
+	check.Schedule = schedule.Or(dockerlike.Schedule(ofImage.Schedule)).Or(dockerlike.DefaultSchedule)
 	return check, nil
 }
 
@@ -132,12 +131,12 @@ func (p *prober) awaitHealth(ctx context.Context, x probeTask) (isHealthy, ok bo
 	}
 }
 
-// unhealthyCondition returns the pod's condition daemonset.PodUnhealthy; none if no container is unhealthy.
+// unhealthyCondition returns the pod's condition dockerlike.PodUnhealthy; none if no container is unhealthy.
 func (b statusBuilder) unhealthyCondition() []corev1.PodCondition {
 	for _, c := range b.containers {
 		if c.state == running && !c.unhealthyAt.IsZero() && b.stop == nil {
 			return []corev1.PodCondition{{
-				Type: daemonset.PodUnhealthy, Status: corev1.ConditionTrue, ObservedGeneration: b.generation,
+				Type: dockerlike.PodUnhealthy, Status: corev1.ConditionTrue, ObservedGeneration: b.generation,
 				LastTransitionTime: metav1.NewTime(c.unhealthyAt),
 				Reason:             reasons.Unhealthy, Message: "container " + c.spec.Name + " fails its health check",
 			}}

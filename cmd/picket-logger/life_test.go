@@ -104,7 +104,7 @@ func TestAgentsOfOtherReleases(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command(bin, "--format").Output(); err != nil || string(out) != "1\n" {
+	if out, err := exec.Command(bin, "--format").Output(); err != nil || string(out) != "2\n" {
 		t.Errorf("its format is %q, %v", out, err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/internal/protocol/failure"
-	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/statusof"
 	"github.com/picketd/picket/runtime"
@@ -36,7 +35,7 @@ func TestACanaryFailsWhenDockerWouldCallItUnhealthy(t *testing.T) {
 				f.install(agenttest.WebLikeDocker("busybox:1", ""))
 				canary, began := f.Named("host-03"), time.Now()
 				canary.Fake.SetHealthCheck("docker.io/library/busybox:2", runtime.HealthCheck{
-					Command: []string{"check"}, Schedule: dockerlike.Schedule{Interval: 10 * time.Second},
+					Command: []string{"check"}, Schedule: runtime.HealthSchedule{Interval: 10 * time.Second},
 				})
 				canary.Fake.SetExec(func(_ string, e runtime.ExecConfig) (int, error) {
 					if age := time.Since(began); age < test.from || age >= test.until {

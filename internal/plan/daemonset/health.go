@@ -3,16 +3,11 @@ package daemonset
 import (
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/picketd/picket/internal/protocol/trial"
 )
 
 // This file follows the host's pod outside the trial of a revision: before the update reaches it, after a rollback, and after its watch.
 // See "Checking the verdict" in docs/design/rollouts.md.
-
-// PodUnhealthy is the condition of a pod that Docker would call unhealthy. It exists only on the pod's host, and only while it is true.
-const PodUnhealthy corev1.PodConditionType = "picket.io/Unhealthy"
 
 // podHealth is the memory from which a host derives its trial.Health.
 type podHealth struct {

@@ -126,7 +126,7 @@ type Pod struct {
 	Containers string
 	// Unstable: it has the condition PodUnstable.
 	Unstable bool
-	// Unhealthy: it has the condition PodUnhealthy.
+	// Unhealthy: it has the condition dockerlike.PodUnhealthy.
 	Unhealthy bool
 	// Override is that of the pod's Origin. LabelsChanged: a new pod of its revision would have another Origin. The planner only reports them.
 	Override      uint8

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
 )
 
 const (
@@ -15,6 +17,9 @@ const (
 	// NoHealthCheck turns the image's HEALTHCHECK off.
 	NoHealthCheck = "none"
 )
+
+// PodUnhealthy is the condition of a pod that Docker would call unhealthy. It exists only on the pod's host, and only while it is true.
+const PodUnhealthy corev1.PodConditionType = "picket.io/Unhealthy"
 
 // Schedule has the settings of a health check, apart from its command. A field that is zero is not set.
 type Schedule struct {

@@ -3,17 +3,23 @@ package image
 import (
 	"math"
 	"slices"
+	"time"
 
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
-
-	"github.com/picketd/picket/internal/spec/dockerlike"
 )
 
 // HealthCheck is the HEALTHCHECK of an image.
 type HealthCheck struct {
 	// Command is empty if the image has no check.
 	Command  []string
-	Schedule dockerlike.Schedule
+	Schedule HealthSchedule
+}
+
+// HealthSchedule has the other settings of a HEALTHCHECK. A field that is zero is not set.
+type HealthSchedule struct {
+	Interval, Timeout          time.Duration
+	Retries                    int32
+	StartPeriod, StartInterval time.Duration
 }
 
 // healthCheckOf reads the check from an image's configuration.
@@ -22,7 +28,7 @@ func healthCheckOf(config dockerspec.DockerOCIImageConfigExt) HealthCheck {
 	if h == nil {
 		return HealthCheck{}
 	}
-	check := HealthCheck{Schedule: dockerlike.Schedule{
+	check := HealthCheck{Schedule: HealthSchedule{
 		Interval:      max(h.Interval, 0),
 		Timeout:       max(h.Timeout, 0),
 		Retries:       int32(min(max(h.Retries, 0), math.MaxInt32)),

@@ -23,6 +23,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/containertext"
 	"github.com/picketd/picket/internal/protocol/instant"
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -237,7 +238,7 @@ func (s *Set) Observed(name types.NamespacedName) daemonset.Observed {
 		}
 		for _, c := range h.Pod.Status.Conditions {
 			switch {
-			case c.Type == daemonset.PodUnhealthy:
+			case c.Type == dockerlike.PodUnhealthy:
 				o.Unhealthy = true
 			case c.Type != corev1.PodReady:
 			case c.Status == corev1.ConditionTrue:
