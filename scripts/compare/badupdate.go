@@ -100,7 +100,7 @@ func (l lifecycle) measureBadUpdate(ctx context.Context, s protector, u badUpdat
 	if err != nil {
 		return err
 	}
-	log.Printf("%s: starts of the bad version by host: %v", l.id, countStarts(l.hosts, bad))
+	logBadVersion(l.hosts, l.id, bad)
 	r.add(l.contender, u.rollback, restored.Sub(began).Seconds())
 	if u.outage != nil {
 		r.add(l.contender, u.outage, outage.Seconds())
@@ -111,14 +111,19 @@ func (l lifecycle) measureBadUpdate(ctx context.Context, s protector, u badUpdat
 	return l.awaitProbes(ctx, 0)
 }
 
-// countStarts returns how often a version has started on each host, which shows how many restarts a system has really allowed.
-func countStarts(hosts []*machine, file string) (starts []int) {
+// logBadVersion logs how often a version has started on each host, and when it was stopped. That shows how many restarts and how much time
+// a system has really allowed.
+func logBadVersion(hosts []*machine, system, file string) {
 	for _, h := range hosts {
 		text, _ := os.ReadFile(h.dir + file) // it is missing if the version has not reached the host
 		r, _ := parseRecord(string(text))
-		starts = append(starts, len(r.starts))
+		switch {
+		case len(r.stops) > 0:
+			log.Printf("%s: the bad version ran for %.3f s on %s", system, r.stops[0].Sub(r.starts[0]).Seconds(), h.name)
+		case len(r.starts) > 0:
+			log.Printf("%s: the bad version started %d times on %s", system, len(r.starts), h.name)
+		}
 	}
-	return starts
 }
 
 // rollbackOf returns when the old version last started again after began, and how long the hosts were without it in total. The time is

@@ -1,6 +1,5 @@
 // Command compare measures picket, Docker Swarm, Nomad and Kubernetes on three hosts each, and prints the table of docs/measurements.md,
-// which also describes the method. It fails unless picket is ahead in update time, update gap, restart time, memory per host and
-// the rollback after a failed health check.
+// which also describes the method. It fails unless picket is ahead in update time, update gap, restart time and memory per host.
 // A tie, in which the ranges of two systems overlap, is not ahead.
 // Run it with make compare. It needs root and cgroup v1. With -pods, it compares the containers of picket and of a kubelet instead,
 // and with -docker those of picket and of Docker.

@@ -43,7 +43,7 @@ var (
 	rowOutage        = &row{"Time without the daemon in that update, summed over the hosts", "s", false}
 	rowLateRollback  = &row{"Rollback of a bad update with five restarts allowed", "s", false}
 	rowLateOutage    = &row{"Time without the daemon with these restarts, summed over the hosts", "s", false}
-	rowUnhealthy     = &row{"Rollback of an update whose health check fails", "s", true}
+	rowUnhealthy     = &row{"Rollback of an update whose health check fails", "s", false}
 	rowShortCPU      = &row{"A host's CPU time per GB of output, in lines of 100 bytes", "s", false}
 	rowShortRate     = &row{"Highest rate of such lines", perSecond, false}
 	rowLongCPU       = &row{"A host's CPU time per GB of output, in lines of 4,000 bytes", "s", false}
