@@ -24,8 +24,8 @@ func newUninstallCommand(s *configSource, p process) *cobra.Command {
 		Short: "Stop all pods and remove picket's data from this host",
 		Long: `Stop all pods on this host and remove everything that picket has created on it: images, the bridge, firewall rules, logs, runDir,
 and dataDir with its Secrets and their key. Your image archives and seccomp profiles in dataDir are removed too. The command reads these
-locations from the configuration. It does not remove the programs, the configuration, certificates or manifests. Secrets therefore remain
-in manifest files, and may remain in containerd's database.
+locations from the configuration. It does not remove the programs, the configuration, certificates, manifests, or the volumes of your
+daemons. Secrets therefore remain in manifest files, and may remain in containerd's database.
 
 Stop picketd first. To run the pods' preStop hooks and remove this host from its fleet, run picket leave before that.`,
 		Example: `  # Leave the fleet, stop the agent, and remove all data
