@@ -110,7 +110,7 @@ CONFORMANCE_DEPS = bash-static=bash-static
 PACKAGE_DEPS = systemd-nspawn=systemd-container gpg=gpg gpg-agent=gpg-agent createrepo_c=createrepo-c dnf=dnf sudo=sudo
 ANSIBLE_DEPS = systemd-nspawn=systemd-container ansible-playbook=ansible-core ansible-lint=ansible-lint
 ci-deps: deps
-	@scripts/install-deps.sh npm=npm mypy=mypy $(RACE_DEPS) $(CONFORMANCE_DEPS) $(PACKAGE_DEPS) $(ANSIBLE_DEPS)
+	@scripts/install-deps.sh mypy=mypy $(RACE_DEPS) $(CONFORMANCE_DEPS) $(PACKAGE_DEPS) $(ANSIBLE_DEPS)
 	@$(MAKE) --no-print-directory test-deps
 
 # These targets need root, but compile as the owner of the checkout.

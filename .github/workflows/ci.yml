@@ -13,7 +13,7 @@ permissions:
   contents: read
 
 env:
-  GO_VERSION: "1.26" # its newest patch release, which has the security fixes
+  GO_VERSION: "1.27" # its newest patch release, which has the security fixes
 
 jobs:
   checks:
@@ -32,6 +32,9 @@ jobs:
         with:
           go-version: ${{ env.GO_VERSION }}
           check-latest: true
+      - uses: actions/setup-node@v5 # for ESLint and the type checker
+        with:
+          node-version-file: .ci/js/package.json
       - uses: mamba-org/setup-micromamba@v2 # for the tests with Prometheus, SOPS and the newest ansible-core
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

@@ -163,7 +163,7 @@ func TestKubectlGet(t *testing.T) {
 		{"get ds --sort-by=.metadata.name", []string{"web 1 1"}},
 		{"get po -o custom-columns=N:.metadata.name,IP:.status.podIP", []string{"web-x2z4k 10.88.0.7"}},
 		{"get ds web --subresource=status", []string{"web 1 1 1 1 1"}},
-		{"get --raw /version", []string{`"minor":"37","gitVersion":"v1.37.`, "+picket.0.1.0-test"}},
+		{"get --raw /version", []string{`"minor":"38","gitVersion":"v1.38.`, "+picket.0.1.0-test"}},
 		{"api-resources", []string{"daemonsets ds apps/v1 true DaemonSet"}},
 		{"explain ds.spec.updateStrategy.type", []string{"RollingUpdate"}},
 		{"events", []string{"Started container main"}},

@@ -112,6 +112,7 @@ func serveVirtually(t *testing.T, ca *apitest.Authority) (network *closing, end 
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
+		time.Sleep(time.Second) // net/http waits before it closes a connection with an unread body
 	}
 }
 

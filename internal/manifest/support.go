@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/internal/spec/podspec"
 )
 
@@ -146,6 +147,10 @@ func (t ruleTable) addPodRules() {
 		verdict: refused, when: valueIs(false),
 		text: "picket does not use user namespaces, so root in the container would be root on the host",
 	})
+	t.add(podPath+".podNetwork", rule{
+		verdict: refused, text: "there are no isolated pods, so the pod would reach the network",
+		when: func(f fieldValue) bool { return f.value != corev1.PodNetworkDefault },
+	})
 	t.add(podPath+".os.name", rule{
 		verdict: warned, text: "all hosts run Linux, so the pod will not run on any host",
 		when: func(f fieldValue) bool { return f.value != corev1.Linux },
@@ -205,12 +210,14 @@ func (t ruleTable) addPodSecurityRules(path string) {
 func (t ruleTable) addContainerSecurityRules(path string) {
 	t.honour(path, "runAsUser", "runAsGroup", "runAsNonRoot", "privileged", "allowPrivilegeEscalation", "readOnlyRootFilesystem", "procMount",
 		"capabilities.add", "capabilities.drop")
+	t.refuse(path+".cgroupOptions", "only a privileged container can write to its cgroups; remove the field")
 	t.addCommonSecurityRules(path)
 }
 
 func (t ruleTable) addCommonSecurityRules(path string) {
 	t.honour(path, "seLinuxOptions.user", "seLinuxOptions.role", "seLinuxOptions.type", "seLinuxOptions.level")
 	t.honour(path, "seccompProfile.type", "seccompProfile.localhostProfile", "appArmorProfile.type", "appArmorProfile.localhostProfile")
+	t.refuse(path+".seccompProfile.oci", "profiles are not pulled from registries; copy the profile to the hosts, and use localhostProfile")
 	t.warn(path+".windowsOptions", "all hosts run Linux, so Windows options have no effect")
 }
 
@@ -230,6 +237,8 @@ func (t ruleTable) addContainerRules(path string) {
 	t.addResourceRules(path + ".resources")
 	t.honour(path+".env[].valueFrom.fileKeyRef", "volumeName", "path", "key", "optional")
 	t.refuse(path+".volumeDevices", "there are no persistent volumes, so the container would not get this device; mount it with hostPath")
+	t.refuse(path+".hostCgroupNamespace", "the cgroup namespace is a setting of the whole pod; for the host's, use the annotation "+
+		dockerlike.AnnotationCgroupNamespace+": "+dockerlike.HostNamespace)
 	t.add(path+".stdin", rule{
 		verdict: warned, text: "stdin works only with tty: true; without a terminal, the container reads end-of-file",
 		when: func(f fieldValue) bool { return f.value == true && !f.parent.(corev1.Container).TTY },

@@ -28,7 +28,7 @@ func Programs(t testing.TB) string {
 // kubectl must know its version, or it would warn of every server.
 var buildKubectl = sync.OnceValues(func() (string, error) {
 	const stamp = "-X k8s.io/component-base/version."
-	return lab.Build("kubectl", "./scripts/kubectl", stamp+"gitVersion=v1.37.0", stamp+"gitMajor=1", stamp+"gitMinor=37")
+	return lab.Build("kubectl", "./scripts/kubectl", stamp+"gitVersion=v1.38.0", stamp+"gitMajor=1", stamp+"gitMinor=38")
 })
 
 // Kubectl returns the path of an unmodified kubectl. The first call builds it.
