@@ -298,7 +298,7 @@ func (f *validator) checkClusterDNS(r RuntimeConfig) {
 // checkPodCIDR accepts one network, or an IPv4 and an IPv6 network separated by a comma.
 func (f *validator) checkPodCIDR(value string) {
 	families := map[bool]bool{}
-	for _, part := range strings.Split(value, ",") {
+	for part := range strings.SplitSeq(value, ",") {
 		cidr, err := netip.ParsePrefix(part)
 		switch {
 		case err != nil:

@@ -20,7 +20,7 @@ func fleetSizes(t *testing.T) []int {
 		return []int{40}
 	}
 	var sizes []int
-	for _, s := range strings.Split(list, ",") {
+	for s := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(s)
 		if err != nil {
 			t.Fatal(err)

@@ -308,7 +308,7 @@ func TestShareOfAFleet(t *testing.T) {
 		return
 	}
 	if list, ok := os.LookupEnv("PICKET_HOSTS"); ok {
-		for _, size := range strings.Split(list, ",") {
+		for size := range strings.SplitSeq(list, ",") {
 			hosts, err := strconv.Atoi(size)
 			if err != nil {
 				t.Fatal(err)

@@ -132,7 +132,7 @@ func setHelpGroups(root *cobra.Command) {
 	var sections templates.CommandGroups
 	for _, g := range helpGroups {
 		section := templates.CommandGroup{Message: g.title}
-		for _, name := range strings.Fields(g.commands) {
+		for name := range strings.FieldsSeq(g.commands) {
 			section.Commands = append(section.Commands, cli.MustFind(root, name))
 		}
 		sections = append(sections, section)

@@ -18,7 +18,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
-	"k8s.io/utils/ptr"
 	"pgregory.net/rapid"
 
 	"github.com/picketd/picket/internal/manifest/clustercidr"
@@ -86,7 +85,7 @@ func daemonSetSpec(t *rapid.T) appsv1.DaemonSetSpec {
 		Selector:        &metav1.LabelSelector{MatchLabels: labels},
 		Template:        corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: spec},
 		UpdateStrategy: appsv1.DaemonSetUpdateStrategy{RollingUpdate: &appsv1.RollingUpdateDaemonSet{
-			MaxUnavailable: ptr.To(rapid.SampledFrom([]intstr.IntOrString{intstr.FromInt32(3), intstr.FromString("20%")}).Draw(t, "maxUnavailable")),
+			MaxUnavailable: new(rapid.SampledFrom([]intstr.IntOrString{intstr.FromInt32(3), intstr.FromString("20%")}).Draw(t, "maxUnavailable")),
 		}},
 	}
 }

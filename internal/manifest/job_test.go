@@ -130,7 +130,7 @@ func TestUpdatesOfAJob(t *testing.T) {
 		"label":        {func(j *batchv1.Job) { j.Labels["a"] = "b" }, always},
 		"ttl":          {func(j *batchv1.Job) { j.Spec.TTLSecondsAfterFinished = ptr.To[int32](5) }, always},
 		"parallelism":  {func(j *batchv1.Job) { j.Spec.Parallelism = ptr.To[int32](5) }, unfinished},
-		"suspend":      {func(j *batchv1.Job) { j.Spec.Suspend = ptr.To(true) }, unfinished},
+		"suspend":      {func(j *batchv1.Job) { j.Spec.Suspend = new(true) }, unfinished},
 		"deadline":     {func(j *batchv1.Job) { j.Spec.ActiveDeadlineSeconds = ptr.To[int64](5) }, unfinished},
 		"on-failure":   {annotate("on-failure", "Continue"), unfinished},
 		"image":        {func(j *batchv1.Job) { j.Spec.Template.Spec.Containers[0].Image = "b" }, never},

@@ -13,7 +13,6 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
-	"k8s.io/utils/ptr"
 	"pgregory.net/rapid"
 
 	"github.com/picketd/picket/internal/testkit/simtest"
@@ -115,7 +114,7 @@ func drawFile(rt *rapid.T, base *appsv1.DaemonSet) *appsv1.DaemonSet {
 	}
 	c.Args = rapid.SliceOfN(few, 0, 3).Draw(rt, "args")
 	if rapid.Bool().Draw(rt, "has a limit") {
-		ds.Spec.RevisionHistoryLimit = ptr.To(number.Draw(rt, "limit"))
+		ds.Spec.RevisionHistoryLimit = new(number.Draw(rt, "limit"))
 	}
 	return ds
 }

@@ -194,7 +194,7 @@ func queryParameters(verb string) []*spec3.Parameter {
 		names = "dryRun fieldSelector labelSelector gracePeriodSeconds:integer propagationPolicy"
 	}
 	var parameters []*spec3.Parameter
-	for _, field := range strings.Fields(names) {
+	for field := range strings.FieldsSeq(names) {
 		name, kind, typed := strings.Cut(field, ":")
 		if !typed {
 			kind = "string"

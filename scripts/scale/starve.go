@@ -105,7 +105,7 @@ func (g cpuGroup) remove() error {
 	lifted := writeControl(g.dir, file, unlimited)
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		pids, _ := os.ReadFile(filepath.Join(g.dir, "cgroup.procs"))
-		for _, pid := range strings.Fields(string(pids)) {
+		for pid := range strings.FieldsSeq(string(pids)) {
 			_ = writeControl(g.home, "cgroup.procs", pid) // if it has not exited, the cgroup cannot be removed
 		}
 		if err := os.Remove(g.dir); err == nil || time.Now().After(deadline) {

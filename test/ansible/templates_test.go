@@ -142,7 +142,7 @@ func TestVariablesOfTemplates(t *testing.T) {
 		inventory := groupedInventory + "\nall:\n  hosts:"
 		for _, host := range []string{"d", "a", "db1", "db2"} {
 			inventory += "\n    " + host + ":"
-			for _, name := range strings.Fields("instance_id private_ip subnet_id image_id launch_time placement") {
+			for name := range strings.FieldsSeq("instance_id private_ip subnet_id image_id launch_time placement") {
 				inventory += "\n      " + name + ": of-" + host
 			}
 		}

@@ -42,7 +42,7 @@ const fired = `count by (alertname) (count_over_time(ALERTS{alertstate="firing",
 // has to fire once by then, and no other.
 func alertTest(name string, scrapes []scrape, alerts string) promtest.RuleTest {
 	samples := []map[string]any{}
-	for _, alert := range strings.Fields(alerts) {
+	for alert := range strings.FieldsSeq(alerts) {
 		samples = append(samples, map[string]any{"labels": fmt.Sprintf("{alertname=%q}", alert), "value": 1})
 	}
 	return promtest.RuleTest{Name: name, Interval: "1m", InputSeries: played(scrapes, 121), Queries: []promtest.QueryTest{{Expr: fired, EvalTime: "2h", Samples: samples}}}

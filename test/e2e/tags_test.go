@@ -31,7 +31,7 @@ func (f *realFleet) imageIDs() (ids []string, ready int) {
 	for _, h := range f.Hosts {
 		out, err := f.Try(h, "", "get", "pods", "--field-selector=spec.nodeName="+h.Name, "-o",
 			`jsonpath={range .items[*]}{.status.containerStatuses[0].ready}={.status.containerStatuses[0].imageID}{"\n"}{end}`)
-		for _, line := range strings.Fields(out) {
+		for line := range strings.FieldsSeq(out) {
 			if id, ok := strings.CutPrefix(line, "true="); ok && err == nil {
 				ids, ready = append(ids, id), ready+1
 			}

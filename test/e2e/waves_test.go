@@ -23,7 +23,7 @@ func (f *realFleet) versions(h *lab.Host) string {
 	var list []string
 	for _, host := range f.Hosts {
 		version := "-"
-		for _, line := range strings.Fields(out) {
+		for line := range strings.FieldsSeq(out) {
 			if name, rest, _ := strings.Cut(line, "="); name == host.Name && strings.HasSuffix(rest, "=true") {
 				version = strings.TrimSuffix(rest, "=true")
 			}

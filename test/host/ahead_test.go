@@ -180,10 +180,10 @@ func (h *observerHost) changes() []hostChange {
 		}},
 		{"/etc/hosts is changed", func(*corev1.PodSpec) {}, func(n int) { h.replace("/etc/hosts", "127.0.0.1 localhost "+text(n)) }},
 		{"a device is added", func(s *corev1.PodSpec) {
-			s.Containers[0].SecurityContext = &corev1.SecurityContext{Privileged: ptr.To(true)}
+			s.Containers[0].SecurityContext = &corev1.SecurityContext{Privileged: new(true)}
 		}, func(n int) { h.must(unix.Mknod("/dev/"+text(n), unix.S_IFCHR|0o600, int(unix.Mkdev(1, 3)))) }},
 		{"a seccomp profile is changed", func(s *corev1.PodSpec) {
-			s.SecurityContext = &corev1.PodSecurityContext{SeccompProfile: &corev1.SeccompProfile{Type: "Localhost", LocalhostProfile: ptr.To("p.json")}}
+			s.SecurityContext = &corev1.PodSecurityContext{SeccompProfile: &corev1.SeccompProfile{Type: "Localhost", LocalhostProfile: new("p.json")}}
 		}, func(n int) {
 			h.replace(filepath.Join(h.dataPath("seccomp"), "p.json"), fmt.Sprintf(
 				`{"defaultAction":"SCMP_ACT_ALLOW","syscalls":[{"names":["mkdir","mkdirat"],"action":"SCMP_ACT_ERRNO","errnoRet":%d}]}`, 1+n%120))
@@ -286,7 +286,7 @@ func TestRealMountOfADaemonSurvivesUpdates(t *testing.T) {
 	addVolume(spec, h.hostPath("share", corev1.HostPathDirectoryOrCreate), corev1.VolumeMount{MountPath: "/data", MountPropagation: ptr.To(corev1.MountPropagationBidirectional)})
 	spec.TerminationGracePeriodSeconds = ptr.To[int64](60)
 	c := &spec.Containers[0]
-	c.SecurityContext = &corev1.SecurityContext{Privileged: ptr.To(true)}
+	c.SecurityContext = &corev1.SecurityContext{Privileged: new(true)}
 	c.Lifecycle = &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"umount", "/data"}}}}
 	c.Env = []corev1.EnvVar{{Name: "POD", ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}}}}
 	for n := range 3 {

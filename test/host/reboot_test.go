@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -45,12 +46,7 @@ func TestRealReboot(t *testing.T) {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 	h.eventually("all processes have ended", func() bool {
-		for _, pid := range ended {
-			if runtimetest.Alive(pid) {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(ended, runtimetest.Alive)
 	})
 	for _, dir := range []string{h.cfg.RunDir, filepath.Join(own.Dir, "state")} {
 		for _, mount := range runtimetest.Mounts(dir) {

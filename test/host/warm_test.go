@@ -15,7 +15,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/testkit/simtest"
 	"github.com/picketd/picket/runtime/runtimetest"
@@ -90,7 +89,7 @@ func BenchmarkExchange(b *testing.B) {
 	})
 	b.Run("privileged", func(b *testing.B) {
 		benchmarkExchange(b, func(spec *corev1.PodSpec, _ string) {
-			spec.Containers[0].SecurityContext = &corev1.SecurityContext{Privileged: ptr.To(true)}
+			spec.Containers[0].SecurityContext = &corev1.SecurityContext{Privileged: new(true)}
 		})
 	})
 	b.Run("hostPath", func(b *testing.B) {

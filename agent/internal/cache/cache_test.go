@@ -2,6 +2,7 @@ package cache
 
 import (
 	"fmt"
+	"maps"
 	goruntime "runtime"
 	"slices"
 	"strings"
@@ -273,9 +274,7 @@ func TestSnapshotAt(t *testing.T) {
 				c.Delete(configMaps, "", name)
 			}
 			copied := state{}
-			for k, v := range now {
-				copied[k] = v
-			}
+			maps.Copy(copied, now)
 			then[c.CurrentVersion()] = copied
 		}
 		for version, want := range then {

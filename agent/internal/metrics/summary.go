@@ -160,9 +160,9 @@ func podStats(p *corev1.Pod, containers []Container, rates map[string]corev1.Res
 
 // cpuStats omits the rate of a container that has started since the last sample.
 func cpuStats(at metav1.Time, total time.Duration, rate corev1.ResourceList) *stats.CPUStats {
-	cpu := &stats.CPUStats{Time: at, UsageCoreNanoSeconds: ptr.To(uint64(total))}
+	cpu := &stats.CPUStats{Time: at, UsageCoreNanoSeconds: new(uint64(total))}
 	if cores, ok := rate[corev1.ResourceCPU]; ok {
-		cpu.UsageNanoCores = ptr.To(uint64(cores.ScaledValue(resource.Nano)))
+		cpu.UsageNanoCores = new(uint64(cores.ScaledValue(resource.Nano)))
 	}
 	return cpu
 }

@@ -2,6 +2,7 @@ package daemonset
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -24,9 +25,7 @@ const (
 
 func makeNode(labels map[string]string, taints ...corev1.Taint) *corev1.Node {
 	all := map[string]string{"kubernetes.io/hostname": "host-01", "kubernetes.io/os": "linux", "disktype": "ssd", "zone": "a"}
-	for k, v := range labels {
-		all[k] = v
-	}
+	maps.Copy(all, labels)
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "host-01", Labels: all}, Spec: corev1.NodeSpec{Taints: taints}}
 }
 

@@ -28,7 +28,7 @@ func TestWavesOf(t *testing.T) {
 	}
 	for node, want := range map[string]uint{"canary=true": 1, "canary=true zone=a": 1, "zone=b": 2, "zone=b old=yes": 3, "": 3} {
 		labels := map[string]string{}
-		for _, label := range strings.Fields(node) {
+		for label := range strings.FieldsSeq(node) {
 			key, value, _ := strings.Cut(label, "=")
 			labels[key] = value
 		}

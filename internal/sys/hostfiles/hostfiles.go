@@ -90,7 +90,7 @@ func (p Paths) extras() []extra {
 
 func hasSeed(path string) bool {
 	text, _ := os.ReadFile(path)
-	for _, seed := range strings.Fields(string(text)) {
+	for seed := range strings.FieldsSeq(string(text)) {
 		if _, port, _ := net.SplitHostPort(seed); port != "" && !strings.ContainsFunc(seed, func(r rune) bool { return r < '!' || r > '~' }) {
 			return true
 		}

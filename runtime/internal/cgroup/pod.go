@@ -122,7 +122,7 @@ func (c Host) writeFile(f cgroupFile) error {
 // enableController enables a controller for a cgroup of v2. Each level has to enable it for the next one.
 func enableController(root, cgroup, controller string) error {
 	dir := root
-	for _, part := range strings.Split(strings.Trim(cgroup, "/"), "/") {
+	for part := range strings.SplitSeq(strings.Trim(cgroup, "/"), "/") {
 		if err := os.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+"+controller), 0o644); err != nil {
 			return fmt.Errorf("cannot enable controller %s: %w", controller, err)
 		}

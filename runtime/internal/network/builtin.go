@@ -212,7 +212,7 @@ func (c *bridgeCall) adoptInterface(link podLink, result *cni.Result) error {
 func (c *bridgeCall) setInterfaces(result *cni.Result, port string) {
 	result.Interfaces = []*cni.Interface{{Name: c.bridge}, {Name: port}, {Name: podInterface, Sandbox: c.netns}}
 	for _, address := range result.IPs {
-		address.Interface = cni.Int(2)
+		address.Interface = new(2)
 	}
 }
 

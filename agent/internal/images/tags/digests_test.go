@@ -6,7 +6,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/fleet"
@@ -44,7 +43,7 @@ func TestLookUp(t *testing.T) {
 			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Image: own}, {Image: byDigest}}},
 		}
 		if c.owner != "" {
-			p.OwnerReferences = []metav1.OwnerReference{{Kind: c.owner, Name: "web", UID: "uid", Controller: ptr.To(true)}}
+			p.OwnerReferences = []metav1.OwnerReference{{Kind: c.owner, Name: "web", UID: "uid", Controller: new(true)}}
 		}
 		cache := newDigestCache(&Manager{Env: &core.Env{Fleet: &fleet.Connection{}}})
 		cache.Set(objects.Imports, objects.Images{}.WithImport(runtime.NormalImage(c.ref), imported, "door"))
