@@ -154,6 +154,12 @@ func TestRealDockerDefaults(t *testing.T) {
 	f.Must(err)
 	f.matches(out, "daemonset.apps/shipper unchanged")
 
+	f.Must(f.Registry.Refuse())
+	if _, err := s.apply(); err == nil || !strings.Contains(err.Error(), "a newer image may exist") {
+		t.Fatalf("without the registry, apply returns %v", err)
+	}
+	f.Must(f.Registry.Reopen())
+
 	s.push("2", "5514")
 	out, err = s.apply()
 	f.Must(err)

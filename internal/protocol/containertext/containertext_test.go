@@ -18,6 +18,7 @@ func TestOmit(t *testing.T) {
 		{"revision 2 failed on host-02: the pod was not ready: " + status, ": SECRET", ""},
 		{"host-02: pod web-x2z4k is not ready: its readiness probe fails: container web", ": SECRET", ""},
 		{"host-02: pod web-x2z4k is not ready: its readiness probe fails, 2 restarts: container web", ": SECRET", ""},
+		{status + ": the image's HEALTHCHECK, which --no-healthcheck turns off", ": SECRET", ""},
 		{"Liveness probe failed", ": SECRET", ""},
 		{"Startup probe errored and resulted in unknown state", ": SECRET", ""},
 		{"Readiness probe warning", ": Probe terminated redirects, Response body: SECRET", ""},
