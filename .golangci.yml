@@ -255,7 +255,8 @@ linters:
       - {path-except: internal/(plan|revision)/, linters: [forbidigo]}
       - {path: _test\.go, linters: [forbidigo, errcheck]}
       # Fields of the Kubernetes API that are deprecated are still sent and read.
-      - {linters: [staticcheck], text: 'SA1019: (opts\.OrphanDependents|node\.Spec\.\w+) '}
+      - {linters: [staticcheck], text: 'SA1019: \S+\.(OrphanDependents|DeprecatedServiceAccount|PodUnknown) '}
+      - {linters: [staticcheck], text: 'SA1019: \S+\.(DeprecatedAppArmorBeta|Seccomp)\w*AnnotationKey\w* '}
       # Prometheus and older proxies still read Endpoints.
       - {linters: [staticcheck], text: 'SA1019: corev1\.Endpoint(s|Subset) '}
       # The agent's Pod, the client's Result: such names are documented by what implements them.

@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,9 +55,9 @@ func TestEventsOfControllers(t *testing.T) {
 		old := clientrecord.NewBroadcaster()
 		old.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: two.CoreV1().Events("")})
 		recorder := old.NewRecorder(scheme.Scheme, corev1.EventSource{Component: "controller"})
-		stop := make(chan struct{})
+		recording, stop := context.WithCancel(t.Context())
 		modern := events.NewBroadcaster(&events.EventSinkImpl{Interface: two.EventsV1()})
-		modern.StartRecordingToSink(stop)
+		f.Must(modern.StartRecordingToSinkWithContext(recording))
 		for range 3 { // client-go tells the newer group of the third one minutes later
 			recorder.Event(pod, corev1.EventTypeWarning, "Odd", "it looks odd")
 			time.Sleep(time.Second) // the time is part of an event's name
@@ -71,7 +72,7 @@ func TestEventsOfControllers(t *testing.T) {
 		}
 		old.Shutdown()
 		modern.Shutdown()
-		close(stop)
+		stop()
 
 		list, err := three.EventsV1().Events("default").List(t.Context(), metav1.ListOptions{})
 		if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/containerd/containerd/v2/pkg/identifiers"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/picketd/picket/agent/internal/core"
@@ -172,7 +173,7 @@ func (f *validator) checkName(c Config) {
 		f.add("node.name", "this host has no hostname: set this key")
 	case name == c.invalidHostname:
 		f.add("hostname", "%q cannot be the name of a host, which has at most %d letters, digits, '-' and '.', and a letter or digit at each end: "+
-			"change the hostname with hostnamectl set-hostname, or set node.name in picketd.yaml", name, validation.LabelValueMaxLength)
+			"change the hostname with hostnamectl set-hostname, or set node.name in picketd.yaml", name, content.LabelValueMaxLength)
 	default:
 		f.addAll("node.name", name, nameErrors(name))
 	}
@@ -181,9 +182,9 @@ func (f *validator) checkName(c Config) {
 // nameErrors returns why a host cannot have a name.
 func nameErrors(name string) []string {
 	errs := validation.IsDNS1123Subdomain(name)
-	if len(name) > validation.LabelValueMaxLength {
+	if len(name) > content.LabelValueMaxLength {
 		errs = append(errs, fmt.Sprintf("must be no more than %d characters, because it is also the value of the label %s",
-			validation.LabelValueMaxLength, corev1.LabelHostname))
+			content.LabelValueMaxLength, corev1.LabelHostname))
 	}
 	return errs
 }
@@ -191,8 +192,8 @@ func nameErrors(name string) []string {
 func (f *validator) checkNode(n NodeConfig) {
 	for _, k := range slices.Sorted(maps.Keys(n.Labels)) {
 		key := "node.labels[" + k + "]"
-		f.addAll(key, k, validation.IsQualifiedName(k))
-		f.addAll(key, n.Labels[k], validation.IsValidLabelValue(n.Labels[k]))
+		f.addAll(key, k, content.IsLabelKey(k))
+		f.addAll(key, n.Labels[k], content.IsLabelValue(n.Labels[k]))
 		if slices.Contains(hostlabels.StandardKeys, k) {
 			f.add(key, "picketd sets this label itself: remove it")
 		}
@@ -214,8 +215,8 @@ func (f *validator) checkTaints(list []string) {
 			f.add(key, "%v", err)
 			continue
 		}
-		f.addAll(key, t.Key, validation.IsQualifiedName(t.Key))
-		f.addAll(key, t.Value, validation.IsValidLabelValue(t.Value))
+		f.addAll(key, t.Key, content.IsLabelKey(t.Key))
+		f.addAll(key, t.Value, content.IsLabelValue(t.Value))
 		if t.Key == corev1.TaintNodeUnschedulable {
 			f.add(key, "%s is reserved: run picket cordon instead", t.Key)
 		}

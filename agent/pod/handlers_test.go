@@ -91,7 +91,7 @@ func TestHTTPProbe(t *testing.T) {
 		"/round":       {failed: true, output: "stopped after 10 redirects"},
 	} {
 		t.Run(path, func(t *testing.T) {
-			got, err := askHere(t, corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: intstr.FromInt(portOf(t, server.URL))}}, patience)
+			got, err := askHere(t, corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: intstr.FromInt32(int32(portOf(t, server.URL)))}}, patience)
 			checkAnswer(t, got, err, want)
 		})
 	}
@@ -104,7 +104,7 @@ func TestHTTPSProbe(t *testing.T) {
 	plain := httptest.NewServer(http.HandlerFunc(statuses))
 	defer plain.Close()
 	get := func(url string) corev1.ProbeHandler {
-		return corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/200", Port: intstr.FromInt(portOf(t, url)), Scheme: corev1.URISchemeHTTPS}}
+		return corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/200", Port: intstr.FromInt32(int32(portOf(t, url))), Scheme: corev1.URISchemeHTTPS}}
 	}
 	got, err := askHere(t, get(server.URL), patience)
 	checkAnswer(t, got, err, checkResult{})
@@ -136,7 +136,7 @@ func TestHTTPRequest(t *testing.T) {
 		"no accept": {headers{{Name: "Accept", Value: ""}}, "/", map[string]string{"Accept": "-"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			get := &corev1.HTTPGetAction{Path: test.path, Port: intstr.FromInt(port), HTTPHeaders: test.headers}
+			get := &corev1.HTTPGetAction{Path: test.path, Port: intstr.FromInt32(int32(port)), HTTPHeaders: test.headers}
 			got, err := askHere(t, corev1.ProbeHandler{HTTPGet: get}, patience)
 			checkAnswer(t, got, err, checkResult{})
 			for name, want := range test.want {
@@ -167,7 +167,7 @@ func TestHTTPProbeTimesOut(t *testing.T) {
 	}))
 	defer server.Close()
 	defer close(done)
-	get := &corev1.HTTPGetAction{Path: "/", Port: intstr.FromInt(portOf(t, server.URL))}
+	get := &corev1.HTTPGetAction{Path: "/", Port: intstr.FromInt32(int32(portOf(t, server.URL)))}
 	got, err := askHere(t, corev1.ProbeHandler{HTTPGet: get}, 1)
 	checkAnswer(t, got, err, checkResult{failed: true, output: "(Client.Timeout exceeded while awaiting headers)"})
 	get.Path = "/begins"
@@ -191,7 +191,7 @@ func TestHTTPProbeEndless(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	get := &corev1.HTTPGetAction{Port: intstr.FromInt(portOf(t, server.URL))}
+	get := &corev1.HTTPGetAction{Port: intstr.FromInt32(int32(portOf(t, server.URL)))}
 	got, err := askHere(t, corev1.ProbeHandler{HTTPGet: get}, patience)
 	checkAnswer(t, got, err, checkResult{warned: true, output: "more and more"})
 	if len(got.output) > maxOutput+100 {
@@ -208,7 +208,7 @@ func TestProbeOfNetworkCancelled(t *testing.T) {
 	defer silent.Close()
 	port := silent.Addr().(*net.TCPAddr).Port
 	for name, handler := range map[string]corev1.ProbeHandler{
-		"http": {HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromInt(port)}},
+		"http": {HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromInt32(int32(port))}},
 		"grpc": {GRPC: &corev1.GRPCAction{Port: int32(port)}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -235,10 +235,10 @@ func TestTCPProbe(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	socket := &corev1.TCPSocketAction{Port: intstr.FromInt(listener.Addr().(*net.TCPAddr).Port)}
+	socket := &corev1.TCPSocketAction{Port: intstr.FromInt32(int32(listener.Addr().(*net.TCPAddr).Port))}
 	got, err := askHere(t, corev1.ProbeHandler{TCPSocket: socket}, patience)
 	checkAnswer(t, got, err, checkResult{})
-	socket.Port = intstr.FromInt(1) // a port that was free a moment ago may be another program's now
+	socket.Port = intstr.FromInt32(1) // a port that was free a moment ago may be another program's now
 	got, err = askHere(t, corev1.ProbeHandler{TCPSocket: socket}, patience)
 	checkAnswer(t, got, err, checkResult{failed: true, output: "dial tcp 127.0.0.1:1: connect: connection refused"})
 }
@@ -250,15 +250,15 @@ func TestAddressOf(t *testing.T) {
 		port      intstr.IntOrString
 		want, err string
 	}{
-		"number":              {"", "10.88.0.2", intstr.FromInt(9), "10.88.0.2:9", ""},
+		"number":              {"", "10.88.0.2", intstr.FromInt32(9), "10.88.0.2:9", ""},
 		"name":                {"", "10.88.0.2", intstr.FromString("http"), "10.88.0.2:8080", ""},
 		"number as text":      {"", "10.88.0.2", intstr.FromString("9"), "10.88.0.2:9", ""},
-		"host":                {"localhost", "10.88.0.2", intstr.FromInt(9), "localhost:9", ""},
-		"IPv6":                {"", "fd00::2", intstr.FromInt(9), "[fd00::2]:9", ""},
+		"host":                {"localhost", "10.88.0.2", intstr.FromInt32(9), "localhost:9", ""},
+		"IPv6":                {"", "fd00::2", intstr.FromInt32(9), "[fd00::2]:9", ""},
 		"no such name":        {"", "10.88.0.2", intstr.FromString("https"), "", `container web has no port "https"`},
-		"no port at all":      {"", "10.88.0.2", intstr.FromInt(0), "", `container web has no port "0"`},
-		"too large":           {"", "10.88.0.2", intstr.FromInt(65536), "", `container web has no port "65536"`},
-		"a pod without an IP": {"", "", intstr.FromInt(9), "", "the pod has no IP"},
+		"no port at all":      {"", "10.88.0.2", intstr.FromInt32(0), "", `container web has no port "0"`},
+		"too large":           {"", "10.88.0.2", intstr.FromInt32(65536), "", `container web has no port "65536"`},
+		"a pod without an IP": {"", "", intstr.FromInt32(9), "", "the pod has no IP"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := addressOf(test.host, test.ip, test.port, c)
@@ -275,8 +275,8 @@ func TestAddressOf(t *testing.T) {
 // IPv6 reaches the dialer as it has to be written.
 func TestProbesOfIPv6(t *testing.T) {
 	for name, handler := range map[string]corev1.ProbeHandler{
-		"http": {HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromInt(1)}},
-		"tcp":  {TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt(1)}},
+		"http": {HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromInt32(1)}},
+		"tcp":  {TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(1)}},
 		"grpc": {GRPC: &corev1.GRPCAction{Port: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -358,12 +358,12 @@ func TestProbesLeaveNothing(t *testing.T) {
 	grpcPort := serveGRPC(t, server)
 	before := goleak.IgnoreCurrent()
 	get := func(url, path string, scheme corev1.URIScheme) corev1.ProbeHandler {
-		return corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: intstr.FromInt(portOf(t, url)), Scheme: scheme}}
+		return corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: intstr.FromInt32(int32(portOf(t, url))), Scheme: scheme}}
 	}
 	for _, handler := range []corev1.ProbeHandler{
 		get(plain.URL, "/200", "HTTP"), get(plain.URL, "/here", "HTTP"), get(plain.URL, "/there", "HTTP"), get(plain.URL, "/500", "HTTP"),
 		get(secure.URL, "/200", "HTTPS"), get(plain.URL, "/200", "HTTPS"),
-		{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt(portOf(t, plain.URL))}},
+		{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(int32(portOf(t, plain.URL)))}},
 		{GRPC: &corev1.GRPCAction{Port: grpcPort}},
 		{GRPC: &corev1.GRPCAction{Port: int32(portOf(t, plain.URL))}},
 	} {

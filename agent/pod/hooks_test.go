@@ -70,7 +70,7 @@ func TestHTTPHook(t *testing.T) {
 	headers := []corev1.HTTPHeader{{Name: "Authorization", Value: "Bearer x"}}
 	run := func(url string, scheme corev1.URIScheme, path string) error {
 		heard = nil
-		get := &corev1.HTTPGetAction{Port: intstr.FromInt(portOf(t, url)), Path: path, Scheme: scheme, HTTPHeaders: headers}
+		get := &corev1.HTTPGetAction{Port: intstr.FromInt32(int32(portOf(t, url))), Path: path, Scheme: scheme, HTTPHeaders: headers}
 		return hook(t.Context(), nil, corev1.LifecycleHandler{HTTPGet: get}, "127.0.0.1")
 	}
 	checkError(t, run(plain.URL, "HTTP", "/200"), "")
@@ -100,7 +100,7 @@ func TestSleepHook(t *testing.T) {
 
 // The kubelet has never run a tcpSocket hook: it fails.
 func TestTCPHook(t *testing.T) {
-	for name, h := range map[string]corev1.LifecycleHandler{"tcp": {TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt(80)}}, "none": {}} {
+	for name, h := range map[string]corev1.LifecycleHandler{"tcp": {TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}}, "none": {}} {
 		t.Run(name, func(t *testing.T) { checkError(t, hook(t.Context(), nil, h, "127.0.0.1"), "invalid handler") })
 	}
 }

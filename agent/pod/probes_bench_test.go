@@ -81,8 +81,8 @@ func startProbed(b *testing.B) (httpPort, grpcPort int) {
 func BenchmarkProbes(b *testing.B) {
 	httpPort, grpcPort := startProbed(b)
 	handlers := map[string]corev1.ProbeHandler{
-		"http": {HTTPGet: &corev1.HTTPGetAction{Path: "/healthz", Port: intstr.FromInt(httpPort)}},
-		"tcp":  {TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt(httpPort)}},
+		"http": {HTTPGet: &corev1.HTTPGetAction{Path: "/healthz", Port: intstr.FromInt32(int32(httpPort))}},
+		"tcp":  {TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(int32(httpPort))}},
 		"grpc": {GRPC: &corev1.GRPCAction{Port: int32(grpcPort)}},
 	}
 	for _, kinds := range []string{"http", "tcp", "grpc", "http tcp grpc"} {

@@ -20,6 +20,7 @@ import (
 	"unicode"
 
 	"golang.org/x/crypto/cryptobyte"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/picketd/picket/internal/pki"
@@ -225,7 +226,7 @@ func checkAddress(address string) error {
 
 // CheckName returns an error if a host cannot join under this name. An IP address is refused, because the certificate would be valid for it.
 func CheckName(name string) error {
-	if len(validation.IsDNS1123Subdomain(name)) > 0 || len(name) > validation.LabelValueMaxLength || net.ParseIP(name) != nil || name == "localhost" {
+	if len(validation.IsDNS1123Subdomain(name)) > 0 || len(name) > content.LabelValueMaxLength || net.ParseIP(name) != nil || name == "localhost" {
 		return fmt.Errorf("%.80q is not a valid host name: use a lowercase DNS name of at most 63 characters, other than localhost, such as host-07", name)
 	}
 	return nil

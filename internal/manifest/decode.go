@@ -11,8 +11,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
 	kjson "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 
@@ -355,7 +355,7 @@ func (p *parser) validate() {
 		seen[ref] = at.doc.number
 		defaulted := obj.DeepCopyObject().(Object)
 		if generatesName {
-			defaulted.SetName(obj.GetGenerateName()[:min(len(obj.GetGenerateName()), validation.LabelValueMaxLength-1)] + "x")
+			defaulted.SetName(obj.GetGenerateName()[:min(len(obj.GetGenerateName()), content.LabelValueMaxLength-1)] + "x")
 		}
 		Default(defaulted)
 		for _, e := range Validate(defaulted, nil) {

@@ -94,7 +94,7 @@ func DefaultPod(pod *corev1.Pod) {
 					if r.Requests == nil {
 						r.Requests = corev1.ResourceList{}
 					}
-					r.Requests[name] = limit.DeepCopy()
+					r.Requests[name] = limit
 				}
 			}
 			for j := range containers[i].Ports {
@@ -117,12 +117,12 @@ func defaultPodRequests(pod *corev1.Pod) {
 	requests := corev1.ResourceList{}
 	for name, limit := range r.Limits {
 		if resourcehelper.IsSupportedPodLevelResource(name) {
-			requests[name] = limit.DeepCopy()
+			requests[name] = limit
 		}
 	}
 	for name, sum := range resourcehelper.AggregateContainerRequests(pod, resourcehelper.PodResourcesOptions{}) {
 		if resourcehelper.IsSupportedPodLevelResource(name) && !strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix) {
-			requests[name] = sum.DeepCopy()
+			requests[name] = sum
 		}
 	}
 	maps.Copy(requests, r.Requests)

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -220,7 +221,7 @@ func isNative(name corev1.ResourceName) bool {
 }
 
 func validateResourceName(name corev1.ResourceName, path *field.Path) field.ErrorList {
-	errs := invalidErrors(path, name, validation.IsQualifiedName(string(name)))
+	errs := invalidErrors(path, name, content.IsLabelKey(string(name)))
 	if len(errs) > 0 || strings.Contains(string(name), "/") || strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix) {
 		return errs
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/kubectl/pkg/util/fieldpath"
@@ -108,9 +109,9 @@ func validateFieldRef(ref *corev1.ObjectFieldSelector, allowed []string, path *f
 	}
 	switch base {
 	case "metadata.annotations":
-		return invalidErrors(at, key, validation.IsQualifiedName(strings.ToLower(key)))
+		return invalidErrors(at, key, content.IsLabelKey(strings.ToLower(key)))
 	case "metadata.labels":
-		return invalidErrors(at, key, validation.IsQualifiedName(key))
+		return invalidErrors(at, key, content.IsLabelKey(key))
 	}
 	return field.ErrorList{field.Invalid(at, ref.FieldPath, "does not support subscript")}
 }

@@ -9,6 +9,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -62,8 +63,8 @@ func validateJob(j, old *batchv1.Job) field.ErrorList {
 	if old != nil {
 		return append(errs, validateJobUpdate(j, old)...) // the template has not changed
 	}
-	if len(j.Name) > validation.LabelValueMaxLength { // the name is a label of the pods
-		return append(errs, field.TooLong(field.NewPath("metadata", "name"), j.Name, validation.LabelValueMaxLength))
+	if len(j.Name) > content.LabelValueMaxLength { // the name is a label of the pods
+		return append(errs, field.TooLong(field.NewPath("metadata", "name"), j.Name, content.LabelValueMaxLength))
 	}
 	errs = append(errs, refuseGeneratedFields(j)...)
 	ds := templateOfJob(j)

@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -85,7 +86,7 @@ func validateSecret(s *corev1.Secret) field.ErrorList {
 	switch s.Type {
 	case corev1.SecretTypeDockercfg, corev1.SecretTypeDockerConfigJson:
 		key := requiredKeys[s.Type][0]
-		if content, ok := s.Data[key]; ok && !json.Valid(plaintext.Decode(content)) {
+		if value, ok := s.Data[key]; ok && !json.Valid(plaintext.Decode(value)) {
 			errs = append(errs, field.Invalid(data.Key(key), "<secret contents redacted>", "must be JSON"))
 		}
 	case corev1.SecretTypeServiceAccountToken:
@@ -123,7 +124,7 @@ func validateNode(node, _ *corev1.Node) field.ErrorList {
 	for i, taint := range node.Spec.Taints {
 		at := field.NewPath("spec", "taints").Index(i)
 		errs = append(errs, metavalidation.ValidateLabelName(taint.Key, at.Child("key"))...)
-		errs = append(errs, invalidErrors(at.Child("value"), taint.Value, validation.IsValidLabelValue(taint.Value))...)
+		errs = append(errs, invalidErrors(at.Child("value"), taint.Value, content.IsLabelValue(taint.Value))...)
 		errs = append(errs, oneOf(taint.Effect, at.Child("effect"), taintEffects...)...)
 		id := [2]string{taint.Key, string(taint.Effect)}
 		if seen[id] {

@@ -10,10 +10,10 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
-	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 func image(name string) func(*appsv1.DaemonSet) {
@@ -173,7 +173,7 @@ func TestRevisionObject(t *testing.T) {
 	if rev.Name != "web-"+hash || rev.Namespace != "default" || hash == "" || rev.UID == "" {
 		t.Errorf("got %s/%s, hash %q, uid %q", rev.Namespace, rev.Name, hash, rev.UID)
 	}
-	if strings.Trim(hash, "bcdfghjklmnpqrstvwxz2456789") != "" || len(validation.IsValidLabelValue(hash)) > 0 {
+	if strings.Trim(hash, "bcdfghjklmnpqrstvwxz2456789") != "" || len(content.IsLabelValue(hash)) > 0 {
 		t.Errorf("hash %q is not in Kubernetes' style", hash)
 	}
 	selector, err := metav1.LabelSelectorAsSelector(ds.Spec.Selector)

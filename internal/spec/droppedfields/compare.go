@@ -74,9 +74,9 @@ func equalLeaves(have, want reflect.Value) bool {
 		return have.Equal(want)
 	}
 	if q, ok := want.Interface().(resource.Quantity); ok {
-		stored, rounded := have.Interface().(resource.Quantity).DeepCopy(), q.DeepCopy() // Cmp changes its receiver
+		stored, rounded := have.Interface().(resource.Quantity), q
 		rounded.RoundUp(resource.Milli)
-		return stored.Cmp(rounded) == 0 || stored.Cmp(q.DeepCopy()) == 0
+		return stored.Cmp(rounded) == 0 || stored.Cmp(q) == 0
 	}
 	a, _ := json.Marshal(have.Interface()) // API types can always be encoded
 	b, _ := json.Marshal(want.Interface())

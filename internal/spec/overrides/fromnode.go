@@ -8,8 +8,8 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 const maxFromNode = 32
@@ -77,7 +77,7 @@ func keyProblem(key string, template *metav1.ObjectMeta) string {
 	_, isLabel := template.Labels[key]
 	_, isAnnotation := template.Annotations[key]
 	switch {
-	case len(validation.IsQualifiedName(key)) > 0:
+	case len(content.IsLabelKey(key)) > 0:
 		return `it is not a valid key of a label or annotation; list only keys, as in "rack, example.com/uplink"`
 	case slices.ContainsFunc(reservedPrefixes, func(prefix string) bool { return strings.HasPrefix(strings.ToLower(key), prefix) }):
 		return "the key is reserved, because it affects how the pod is run or managed; use another key on the Nodes"

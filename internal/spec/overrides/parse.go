@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	yamlv3 "go.yaml.in/yaml/v3"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/yaml"
 )
 
@@ -77,7 +77,7 @@ func parseEntry(entry json.RawMessage, path string, errs *Errors) (o override) {
 			errs.add(path+"."+key, "unknown key; an override has only name, nodes and spec, and the pod's fields belong under spec")
 		}
 	}
-	if name, given := fields["name"]; given && (json.Unmarshal(name, &o.name) != nil || len(validation.IsValidLabelValue(o.name)) > 0) {
+	if name, given := fields["name"]; given && (json.Unmarshal(name, &o.name) != nil || len(content.IsLabelValue(o.name)) > 0) {
 		errs.add(path+".name", "must be a string of at most 63 letters, digits, '-', '_' or '.' that begins and ends with a letter or digit")
 	}
 	var err error

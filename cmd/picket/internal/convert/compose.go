@@ -17,7 +17,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 )
 
 const (
@@ -35,7 +35,7 @@ func Compose(ctx context.Context, paths, services []string, o Options) (*Result,
 		return nil, err
 	}
 	r.Project = project.Name
-	if len(validation.IsValidLabelValue(r.Project)) > 0 {
+	if len(content.IsLabelValue(r.Project)) > 0 {
 		r.Project = dnsLabel(r.Project)
 	}
 	file, all := project.ComposeFiles[0], project.AllServices()

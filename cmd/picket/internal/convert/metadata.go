@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/plan/daemonset"
@@ -35,7 +35,7 @@ func (c *converter) convertLabels() map[string]string {
 		if slices.Contains(updateSettings, key) {
 			c.warn("%s: %s has no effect as a label; set it with --annotation or annotations", c.spell("labels"), key)
 		}
-		if len(validation.IsValidLabelValue(value)) > 0 {
+		if len(content.IsLabelValue(value)) > 0 {
 			c.template.Annotations[key] = value
 		} else {
 			c.template.Labels[key] = value
@@ -87,7 +87,7 @@ func (c *converter) checkPair(setting, key, value string) {
 	switch {
 	case slices.Contains(dockerlike.Annotations, key): // they give access to the host, which must show in the service's own settings
 		c.refuse(setting, "remove %s: the conversion sets it, from settings such as devices, cgroup, tmpfs, volumes, healthcheck and ulimits", key)
-	case len(validation.IsQualifiedName(key)) > 0:
+	case len(content.IsLabelKey(key)) > 0:
 		c.refuse(setting, "rename %q: a key has at most 63 letters, digits, dots, hyphens and underscores", key)
 	}
 }

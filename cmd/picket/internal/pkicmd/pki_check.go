@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
@@ -39,8 +40,8 @@ func CheckHost(h pki.Host) error {
 	switch errs := validation.IsDNS1123Subdomain(h.Node); {
 	case len(errs) > 0:
 		return fmt.Errorf("%s is not a valid host name: %s", QuoteTruncated(h.Node), strings.Join(errs, "; "))
-	case len(h.Node) > validation.LabelValueMaxLength:
-		return fmt.Errorf("%s is not a valid host name: it has more than %d characters", QuoteTruncated(h.Node), validation.LabelValueMaxLength)
+	case len(h.Node) > content.LabelValueMaxLength:
+		return fmt.Errorf("%s is not a valid host name: it has more than %d characters", QuoteTruncated(h.Node), content.LabelValueMaxLength)
 	}
 	for _, address := range h.Addresses {
 		if err := checkAddress(address); err != nil {
