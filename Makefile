@@ -281,7 +281,9 @@ ansible-newest-test:
 # The gate has the package cluster, and a sample of whole agents. The tag fullrace adds the simulations that make test leaves out.
 CONCURRENT = $(SIMULATIONS) $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go [a-z]|\.Go\b|sync\.(RW)?Mutex' ./agent ./cluster ./cmd ./internal ./runtime)))
 RACE_BUILD = -race $(if $(PICKET_GATE),,-tags fullrace) -gcflags='crypto/internal/fips140/...=-race=false'
-RACE_TEST = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(UNCACHED) $(RACE_BUILD) -ldflags=-linkmode=internal -short -cpu 1 -timeout 70m
+# A package that is not instrumented would allocate with functions that bypass the detector, which then reports races on reused memory.
+RACE_ENV = CGO_ENABLED=1 GOEXPERIMENT=nosizespecializedmalloc
+RACE_TEST = $(RACE_ENV) GORACE=atexit_sleep_ms=0 $(UNCACHED) $(RACE_BUILD) -ldflags=-linkmode=internal -short -cpu 1 -timeout 70m
 race: PACKAGES := $(if $(findstring -run,$(RACEFLAGS)),$(PACKAGES),$(CONCURRENT))
 race:
 	@scripts/install-deps.sh $(RACE_DEPS)
@@ -295,7 +297,7 @@ endif
 # race-build only compiles what race needs.
 .PHONY: race-build
 race-build:
-	CGO_ENABLED=1 GOGC=400 go list -export -test $(RACE_BUILD) $(if $(PICKET_GATE),./cluster $(SIMULATIONS),$(CONCURRENT)) >/dev/null
+	$(RACE_ENV) GOGC=400 go list -export -test $(RACE_BUILD) $(if $(PICKET_GATE),./cluster $(SIMULATIONS),$(CONCURRENT)) >/dev/null
 
 # packages makes the release in dist: deb, rpm and tar.gz for each of ARCHS, an archive of picket for each of LAPTOPS, the Ansible
 # collection, SBOMs and SHA256SUMS.
