@@ -23,10 +23,17 @@ import (
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
+	"github.com/picketd/picket/internal/text/logend"
 	"github.com/picketd/picket/runtime"
 )
 
 // This file has what only a failed host knows: the details of the cause, and the end of the pod's log.
+
+// The end of a log has at most keptLines lines and keptBytes bytes.
+const (
+	keptLines = 20
+	keptBytes = 4 << 10
+)
 
 // PathCause is where a door asks a host why a revision has failed on it.
 const PathCause route.Pattern = cluster.PeerPath + "cause/{namespace}/{name}/{revision}"
@@ -155,11 +162,11 @@ func (m *Manager) readLogEnd(ctx context.Context, p *corev1.Pod, cause failure.C
 	if !ok {
 		return ""
 	}
-	var text logEnd
+	var text logend.Buffer
 	path := pod.LogPath(m.localPods.Pods.Config.PodLogs, p, container, attempt)
 	err := runtime.ReadLog(ctx, path, runtime.LogOptions{TailLines: keptLines}, &text)
 	if err != nil && !errors.Is(err, runtime.ErrNotFound) {
 		m.Log.Warn("cannot read the log of a failed pod", "pod", p.Name, "error", err)
 	}
-	return text.String()
+	return text.Last(keptBytes)
 }
