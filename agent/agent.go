@@ -236,6 +236,7 @@ func (a *Agent) joinFleet() (err error) {
 		Joiner: a.Joining, Return: a.FollowDoor().ServeReturn, ServiceProxy: &a.Loop.Services.Proxy, Leases: &a.Loop.Leases.Access,
 		PodHosts: fleet.PodHosts{Fleet: a.Fleet}, JobReport: b.JobReport, RunQuery: b.RunQuery, FailureLog: b.failureLog, Recovery: a.Loop.Recovery, Reset: a.beginReset,
 		Baseline: b.baseline, Changes: b.changes, History: a.Loop.Changelog.List, Comparison: a.Loop.Rollout.Comparison.Result,
+		Daemons:      b,
 		FindPushed:   a.Loop.Tags.FindPushed,
 		RemoveImages: a.Loop.Removal.Remove,
 	})

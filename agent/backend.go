@@ -111,18 +111,7 @@ func (b *Backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 	if !ok || b.PodLogs == "" {
 		return apierrors.NewBadRequest(fmt.Sprintf("container %q in pod %q has no log", opts.Container, p.Name))
 	}
-	o := runtime.LogOptions{
-		Follow: opts.Follow && !opts.Previous, Timestamps: opts.Timestamps, TailLines: ptr.Deref(opts.TailLines, -1), LimitBytes: ptr.Deref(opts.LimitBytes, 0),
-	}
-	switch {
-	case opts.SinceTime != nil:
-		o.Since = opts.SinceTime.Time
-	case opts.SinceSeconds != nil:
-		o.Since = b.Loop.Now().Add(-time.Duration(*opts.SinceSeconds) * time.Second)
-	}
-	if opts.Stream != nil && *opts.Stream != corev1.LogStreamAll {
-		o.Stream = strings.ToLower(*opts.Stream)
-	}
+	o := b.logOptions(opts)
 	flush := sync.OnceFunc(func() {
 		if err := b.Runtime.FlushLog(ctx, pod.ContainerID(id)); err != nil && ctx.Err() == nil {
 			b.Loop.Log.Warn("cannot flush the log of an exited container; its last line may be missing", "pod", p.Namespace+"/"+p.Name, "container", opts.Container, "error", err)
@@ -147,6 +136,22 @@ func (b *Backend) Logs(ctx context.Context, p *corev1.Pod, opts *corev1.PodLogOp
 		return apierrors.NewBadRequest(fmt.Sprintf("the log of container %q in pod %q no longer exists", opts.Container, p.Name))
 	}
 	return err
+}
+
+func (b *Backend) logOptions(opts *corev1.PodLogOptions) runtime.LogOptions {
+	o := runtime.LogOptions{
+		Follow: opts.Follow && !opts.Previous, Timestamps: opts.Timestamps, TailLines: ptr.Deref(opts.TailLines, -1), LimitBytes: ptr.Deref(opts.LimitBytes, 0),
+	}
+	switch {
+	case opts.SinceTime != nil:
+		o.Since = opts.SinceTime.Time
+	case opts.SinceSeconds != nil:
+		o.Since = b.Loop.Now().Add(-time.Duration(*opts.SinceSeconds) * time.Second)
+	}
+	if opts.Stream != nil && *opts.Stream != corev1.LogStreamAll {
+		o.Stream = strings.ToLower(*opts.Stream)
+	}
+	return o
 }
 
 // previousContainerID returns the ID of the attempt before the one whose log is shown by default.

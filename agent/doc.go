@@ -14,7 +14,7 @@
 //	podapi    tokens of pods, and their way to the API
 //	fleet     the connection to the other hosts
 //	core      what all managers share, and the way into the loop
-//	host      this host: its workloads' specs, pods, Secrets, conditions and reboots
+//	host      this host: its workloads' specs, pods, stops, exits, Secrets, conditions and reboots
 //	progress  what other hosts report about each workload
 //	network   pod ranges, and the addresses and endpoints of Services
 //	store     writes and their history, conflicts, backups, recovery, compaction, signatures, the fleet level and Leases

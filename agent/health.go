@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/health"
 	"github.com/picketd/picket/agent/internal/host/localpods"
+	"github.com/picketd/picket/agent/internal/host/usage"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/advice/condition"
@@ -108,6 +109,20 @@ func unreadableObjects(l *Loop) error {
 		return nil
 	}
 	return fmt.Errorf("stored objects cannot be read; apply them again or run picket restore: %w", errors.Join(errs...))
+}
+
+// diskUsersTask names the pods that fill the disk, while the host has DiskPressure.
+func (k *Housekeeper) diskUsersTask(p *Platform) periodicTask {
+	l := k.Loop
+	users := &usage.DiskUsers{Meter: &usage.StorageMeter{Env: l.Env, Pods: l.LocalPods.Pods.Config}, NamedVolumes: p.namedVolumes}
+	reported := false
+	return periodicTask{interval: PressureInterval, run: func(ctx context.Context) error {
+		if found := users.Findings(ctx); len(found) > 0 || reported {
+			_ = l.Do(ctx, func() error { l.Hosts.SetDiskUsers(found); return nil }) // fails only when the agent stops
+			reported = len(found) > 0
+		}
+		return nil
+	}}
 }
 
 // clusterDNSTask reports that the pods' DNS servers do not respond.

@@ -18,6 +18,8 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/filesync"
 	"github.com/picketd/picket/agent/internal/fleet"
+	"github.com/picketd/picket/agent/internal/host/daemons"
+	"github.com/picketd/picket/agent/internal/host/exitlog"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/host/localpods"
 	"github.com/picketd/picket/agent/internal/host/ownnode"
@@ -64,6 +66,8 @@ type Loop struct {
 	Reboot      *reboot.Manager
 	PodRanges   *podranges.Manager
 	LocalPods   *localpods.Manager
+	Daemons     *daemons.Manager
+	Exits       *exitlog.Recorder
 	Progress    *progress.Manager
 	Secrets     *secrets.Manager
 	Registry    *registry.Manager
@@ -161,6 +165,8 @@ func (l *Loop) createManagers(cfg Config) error {
 	l.Reboot = reboot.New(env, l.Hosts, cfg.machineToReboot())
 	l.PodRanges = podranges.New(env, l.Hosts, set.DiscardNetworked)
 	l.LocalPods = localpods.New(env, l.Specs, l.Hosts, set, cfg.platform().Listeners)
+	l.Daemons = daemons.New(env, l.Specs, l.Hosts, set)
+	l.Exits = exitlog.NewRecorder(env, cfg.data().exitsDir(), set.Config)
 	l.Progress = progress.New(env, l.Specs, l.Hosts, l.LocalPods)
 	supplyEndpoints(l)
 	l.Secrets = secrets.New(env, l.Specs, l.Hosts, l.LocalPods)

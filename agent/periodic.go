@@ -51,7 +51,7 @@ func (a *Agent) periodicTasks() []periodicTask {
 		a.AddressTask(), a.listenAddressTask(), a.gossipKeysTask(), a.Certs.certificateTask(), a.Certs.renewalTask(), k.importTask(),
 		k.pressureTask(a.Config.platform()), k.defaultRuntimeTask(), k.imageGCTask(), k.StorageTask(), k.logsTask(), k.expiryTask(), a.fleetNameTask(), a.healthTask(),
 		a.forwardingTask(), k.hostDNSTask(), a.recoveryTask(), a.Certs.clockTask(), a.Certs.renewalKeyTask(), a.overloadTask(), a.neighborTableTask(),
-		a.issuersTask(), a.comparisonTask(),
+		a.issuersTask(), a.comparisonTask(), k.diskUsersTask(a.Config.platform()),
 	}
 	if a.Config.Runtime.CNIConf != "" {
 		tasks = append(tasks, k.cniTask())
@@ -328,10 +328,11 @@ func mountsDeletedVolume(p *corev1.Pod, containers func() ([]runtime.ContainerSt
 
 const logExpiryInterval = 10 * time.Second
 
-// logsTask removes the logs of old attempts and removed pods when their pod.LogRetention is over.
+// logsTask removes the logs of old attempts and removed pods when their pod.LogRetention is over, and old exits.
 func (k *Housekeeper) logsTask() periodicTask {
 	return periodicTask{interval: logExpiryInterval, run: func(context.Context) error {
 		k.Loop.LocalPods.Pods.Config.ExpiringLogs.Expire(time.Now())
+		k.Loop.Exits.Expire(time.Now())
 		return nil
 	}}
 }

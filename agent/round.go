@@ -35,6 +35,7 @@ func (l *Loop) newRound(ctx context.Context) *core.Round {
 		l.Secrets.NeedsTask(),
 		l.Secrets.DropTask(),
 		l.OwnNode.ExpiryTask(),
+		l.Daemons.SaveTask(),
 		l.Compactor.CompactTask(),
 		l.Changelog.CleanTask(),
 		l.Services.CheckTask(),

@@ -261,6 +261,7 @@ func (d DataDir) PodsDir() string          { return d.join("pods") }            
 func (d DataDir) imageVolumesDir() string  { return d.join("image-volumes") }      // the data of daemons, which picket never removes
 func (d DataDir) seccompDir() string       { return d.join("seccomp") }            // the administrator's seccomp profiles
 func (d DataDir) expiringLogsFile() string { return d.join("expiring-logs.json") } // lists the logs that are kept only for log shippers
+func (d DataDir) exitsDir() string         { return d.join("exits") }              // see package exitlog
 func (d DataDir) snapshotsDir() string     { return d.join("snapshots") }
 func (d DataDir) podAPIKeys() string       { return d.join("pod-api-keys.json") }
 func (d DataDir) RenewedCert() string      { return d.join("renewed.crt") }

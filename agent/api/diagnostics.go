@@ -79,10 +79,7 @@ func (d nodeDiagnostics) forwardToNode(w http.ResponseWriter, c *call, node stri
 	if _, known := d.cache.Get(corev1.Resource("nodes"), "", node); !known || d.fleet == nil {
 		return apierrors.NewNotFound(corev1.Resource("nodes"), node)
 	}
-	// net/http closes a request's body when the response begins, and that would abort a proxy that still reads the body.
-	c.Request = c.Clone(c.Context())
-	c.Body, c.ContentLength = http.NoBody, 0
-	err := d.forward(w, c, node)
+	err := d.forwardWithoutBody(w, c, node)
 	u, ok := errors.AsType[*unreachableError](err)
 	switch {
 	case !ok:

@@ -141,6 +141,14 @@ func (h *hostClient) forward(w http.ResponseWriter, c *call, node string) error 
 	return h.proxy(w, c, node, transport)
 }
 
+// forwardWithoutBody is forward for a request that needs no body. net/http closes a request's body when the response begins, and that
+// would abort a proxy that still reads the body.
+func (h *hostClient) forwardWithoutBody(w http.ResponseWriter, c *call, node string) error {
+	c.Request = c.Clone(c.Context())
+	c.Body, c.ContentLength = http.NoBody, 0
+	return h.forward(w, c, node)
+}
+
 func (h *hostClient) proxy(w http.ResponseWriter, c *call, node string, transport http.RoundTripper) (err error) {
 	proxy := &httputil.ReverseProxy{
 		Transport: transport,

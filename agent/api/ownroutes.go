@@ -40,7 +40,12 @@ var ownRoutes = routeTable{
 	{method: "GET", pattern: route.DaemonSetCheck, role: operator, enabled: hasQueries, serve: (*Server).serveWaveCheck},
 	// The lookup uses the DaemonSet's logins, as it does when an operator restarts the DaemonSet.
 	{method: "GET", pattern: route.DaemonSetPushed, role: operator, enabled: canFindPushed, serve: (*Server).servePushed},
-	// These two have the role of a pod's log.
+	{method: "POST", pattern: route.DaemonAction, role: operator, enabled: hasDaemons, serve: (*Server).actOnHost},
+	{method: "POST", pattern: route.DaemonSetStop, role: operator, enabled: hasDaemons, serve: (*Server).stopEverywhere},
+	{method: "POST", pattern: route.DaemonSetStart, role: operator, enabled: hasDaemons, serve: (*Server).startEverywhere},
+	// These four have the role of a pod's log.
+	{method: "GET", pattern: route.Daemon, role: viewer, enabled: hasDaemons, serve: (*Server).serveDaemon},
+	{method: "GET", pattern: route.DaemonExitLogs, role: viewer, enabled: hasDaemons, serve: (*Server).serveExitLogs},
 	{method: "GET", pattern: route.FailureLog, role: viewer, enabled: hasFailureLog, serve: (*Server).serveFailureLog},
 	{method: "GET", pattern: route.Comparison, role: viewer, enabled: hasComparison, serve: (*Server).serveComparison},
 	// The response has values of ConfigMaps, which viewers may read.
@@ -95,6 +100,7 @@ func canRemoveImages(s *Server) bool { return s.removeImages != nil }
 func hasBackups(s *Server) bool      { return s.backups != nil }
 func hasChanges(s *Server) bool      { return s.changes != nil }
 func hasComparison(s *Server) bool   { return s.comparison != nil }
+func hasDaemons(s *Server) bool      { return s.daemons != nil }
 func hasDescribe(s *Server) bool     { return s.describe != nil }
 func hasFailureLog(s *Server) bool   { return s.failureLog != nil }
 func hasFleet(s *Server) bool        { return s.fleet != nil }

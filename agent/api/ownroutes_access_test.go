@@ -32,6 +32,7 @@ import (
 func enableOwnRoutes(o *api.Options) {
 	o.Levels, o.Backups, o.Images, o.Joins, o.Joiner = levels{}, apitest.Backups{}, &apitest.Images{}, apitest.Joins{}, joiner{}
 	o.Pruner, o.Revocations, o.Diagnostics = &apitest.Pruner{}, &apitest.Revocations{}, &api.Diagnostics{}
+	o.Daemons = struct{ api.Daemons }{} // the requests name an unknown host and an unknown DaemonSet
 	o.Recovery, o.Reset = noLosses{}, func() error { return nil }
 	o.Return = func(http.ResponseWriter, *http.Request) {}
 	o.Describe = func() fleetinfo.Info { return fleetinfo.Info{} }
@@ -82,7 +83,7 @@ func TestOwnRoutesWithEveryRole(t *testing.T) {
 		var list authorizationv1.SelfSubjectRulesReview
 		review("selfsubjectrulesreviews", `{"namespace":"default"}`, &list)
 		for pattern, methods := range documented {
-			path := placeholder.ReplaceAllString(strings.Replace(pattern, "{part}", "log", 1), "a")
+			path := placeholder.ReplaceAllString(strings.NewReplacer("{part}", "log", "{action}", "stop").Replace(pattern), "a")
 			for _, method := range []string{"GET", "POST", "PUT", "PATCH", "DELETE"} {
 				what, verb, access := user.name+": "+method+" "+path, strings.ToLower(method), methods[method]+methods["*"]
 				want := access != "" && slices.Index(ranks, user.rank) >= slices.Index(ranks, access)

@@ -83,6 +83,8 @@ type Options struct {
 	Reset func() error
 	// Promoter advances rollouts that use waves; nil disables its path.
 	Promoter Promoter
+	// Daemons gives access to single daemons on this host; nil disables its paths.
+	Daemons Daemons
 	// JobReport returns the state of a Job on each of its hosts, or NotFound; nil disables its path.
 	JobReport func(ctx context.Context, name types.NamespacedName) (*job.Report, error)
 	// RunQuery runs the query of a wave check on Prometheus; nil disables its path.
@@ -158,6 +160,7 @@ type Server struct {
 	levels    Levels
 	describe  describer
 	promoter  Promoter
+	daemons   Daemons
 	jobReport func(context.Context, types.NamespacedName) (*job.Report, error)
 	runQuery  func(context.Context, string, []wavecheck.Target) ([]wavecheck.Result, error)
 	changes   func(ds *appsv1.DaemonSet, from, to *appsv1.ControllerRevision) []revisionmeta.Difference
@@ -224,8 +227,8 @@ func New(o Options) (*Server, error) {
 	slots := requestSlots{inFlight: limit.New(maxInFlight), longRunning: limit.New(maxLongRunning)}
 	s := &Server{
 		cache: o.Cache, backend: o.Backend, fleet: o.Fleet, peers: o.PeerHandler, levels: o.Levels, describe: o.Describe, promoter: o.Promoter, jobReport: o.JobReport,
-		findPushed: o.FindPushed,
-		runQuery:   o.RunQuery, failureLog: o.FailureLog, changes: o.Changes, history: o.History, comparison: o.Comparison, backups: o.Backups, node: o.NodeName,
+		findPushed: o.FindPushed, daemons: o.Daemons,
+		runQuery: o.RunQuery, failureLog: o.FailureLog, changes: o.Changes, history: o.History, comparison: o.Comparison, backups: o.Backups, node: o.NodeName,
 		log: o.Logger, audit: o.Audit, healthz: o.Healthz, readyz: o.Readyz, version: release.Kubernetes(o.Version), partial: o.Partial,
 		fleetKnown: o.FleetKnown, removeImages: o.RemoveImages,
 		hosts: h, reader: objectReader{hostClient: h, events: fleetEvents{hostClient: h}},

@@ -283,5 +283,6 @@ func (d adopter) adoptMissing(c *container, known containerCheckpoint) {
 		ExitCode: 255, Reason: reasons.Unknown, StartedAt: metav1.NewTime(known.StartedAt), FinishedAt: metav1.NewTime(d.now),
 		ContainerID: statusID(c.id),
 	}
+	d.noteExit(c)
 	c.notBefore = d.now
 }

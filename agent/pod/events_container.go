@@ -185,6 +185,7 @@ func (m *machine) containerExited(id string, e exit) {
 		ExitCode: e.code, Reason: e.terminatedReason(), StartedAt: metav1.NewTime(c.startedAt), FinishedAt: metav1.NewTime(e.at),
 		ContainerID: statusID(id),
 	}
+	m.noteExit(c)
 	c.state, c.kill, c.needsInspect = exited, nil, false
 	m.messages[id] = &pendingMessage{container: c.spec, attempt: c.attempt, code: e.code}
 	c.complete = c.role == roleInit && e.code == 0 && !c.restartsAll()
@@ -226,12 +227,13 @@ func (m *machine) scheduleRestart(c *container, finishedAt time.Time) {
 }
 
 // oomKilled handles an OOM kill in attempt id. The event may arrive after the exit, and even after the next attempt has begun.
-func (s *containerSet) oomKilled(id string) {
-	if c := s.byID(id); c != nil {
+func (m *machine) oomKilled(id string) {
+	if c := m.byID(id); c != nil {
 		c.oom = true
 	}
-	if t := s.terminationOf(id); t != nil && t.Reason == reasons.Error {
+	if t := m.terminationOf(id); t != nil && t.Reason == reasons.Error {
 		t.Reason = reasons.OOMKilled
+		m.noteLateOOM(id)
 	}
 }
 

@@ -52,6 +52,7 @@ type machine struct {
 
 	wakeAt time.Time   // when nextActions must be called again even if no event arrives; zero means never
 	events []kubeEvent // not published yet
+	exits  []Exit      // not published yet
 }
 
 // imageKey identifies an image to pull. Containers with the same key share one pull.
@@ -133,6 +134,8 @@ type container struct {
 	attempt int
 	id      string // of attempt
 	inputs  string // hash of the attempt's inputs, see resolver.inputsHash
+
+	lastExit Exit // the last one that was noted
 
 	createsLate  bool // it is created only when it may start, see mountsLate
 	followsInit  bool // an init container runs before it, so a warm pod only tries it

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/picketd/picket/internal/protocol/exits"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/runtime"
 )
@@ -114,6 +115,10 @@ type Config struct {
 	OnStatus func(uid string, status corev1.PodStatus)
 	// OnEvent is called with each Kubernetes Event of a pod (type Normal or Warning, CamelCase reason). It must not block.
 	OnEvent func(pod *corev1.Pod, eventType, reason, message string)
+	// OnUncleanStop is called before OnEnded, for each container of a stopping pod that has crashed or was killed. It must not block.
+	OnUncleanStop func(uid string, outcome exits.Outcome)
+	// RecordExit is called for each exit, when the container's log is complete. It runs on a goroutine of its own, and may block.
+	RecordExit func(pod *corev1.Pod, exit Exit)
 	// OnEnded is called once, when a stopped pod's last process has exited and its host ports are free, so that another pod may start.
 	// OnStatus follows, and the pod's containers and volumes are removed afterwards. It must not block.
 	OnEnded func(uid string)

@@ -11,8 +11,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	resourcehelper "k8s.io/component-helpers/resource"
 
+	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -100,6 +102,25 @@ func (c *Config) Storage(ctx context.Context, pod *corev1.Pod, layer func(ctx co
 		s.Containers[status.Name] = used
 	}
 	return s, nil
+}
+
+// KeptStorage measures the directories of a pod that outlast it, and returns their sizes by path: the volumes of its images, and the named
+// volumes in namedVolumes that it writes to.
+func (c *Config) KeptStorage(ctx context.Context, pod *corev1.Pod, namedVolumes string) (map[string]int64, error) {
+	dirs := slices.DeleteFunc(WritableHostPaths(pod), func(dir string) bool { return namedVolumes == "" || !isInside(dir, namedVolumes) })
+	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil && owner.Kind == manifest.KindDaemonSet {
+		dirs = append(dirs, filepath.Join(c.ImageVolumesDir, pod.Namespace, owner.Name))
+	}
+
+	sizes := map[string]int64{}
+	for _, dir := range dirs {
+		used, err := diskUsage(ctx, dir)
+		if err != nil {
+			return nil, err
+		}
+		sizes[dir] = used
+	}
+	return sizes, nil
 }
 
 // logUsage measures a container's logs. Expiring logs do not count, so that keeping them evicts no pod.

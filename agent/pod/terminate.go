@@ -20,6 +20,7 @@ const minimumGrace = 2 * time.Second
 // killState tracks the termination of a running container: the preStop hook, the stop signal, then SIGKILL at the deadline.
 type killState struct {
 	reason       string // becomes the terminated reason; if empty, the exit code decides
+	request      string // why the container is stopped, for its exit record
 	deadline     time.Time
 	hook         stepState
 	earliestKill time.Time // SIGKILL is not sent earlier
@@ -36,7 +37,10 @@ func (m *machine) killContainer(c *container, reason, message string, deadline t
 		c.kill.deadline = instant.Min(c.kill.deadline, deadline)
 		return
 	}
-	c.kill = &killState{reason: reason, deadline: deadline, hook: stepDone}
+	c.kill = &killState{reason: reason, request: message, deadline: deadline, hook: stepDone}
+	if m.stop != nil {
+		c.kill.request = m.stop.Reason
+	}
 	if l := c.spec.Lifecycle; l != nil && l.PreStop != nil {
 		c.kill.hook = stepPending
 	}

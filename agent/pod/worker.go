@@ -75,6 +75,7 @@ func Start(cfg *Config, pod *corev1.Pod, begin Begin) *Worker {
 	}
 	if begin.Stop != nil {
 		m.stopRequested(*begin.Stop)
+		m.blameEarlierStop(*begin.Stop)
 	}
 	w.status = w.statusOf(m, now)
 
@@ -204,8 +205,10 @@ func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler)
 			probes.syncProbes(m.desiredProbes())
 			labels.sync(starts, m)
 			p.publish(m, now)
+		} else {
+			p.publishExits(m)
 		}
-		if inFlight == 0 && !p.saving && !labels.busy && (m.gone || all.Err() != nil) {
+		if inFlight == 0 && !p.saving && !p.recording && !labels.busy && (m.gone || all.Err() != nil) {
 			p.saveFinal(m, now)
 			return
 		}
@@ -229,16 +232,19 @@ func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler)
 
 // publisher reports changes through the callbacks in Config and saves status.json, on the worker's goroutine.
 type publisher struct {
-	worker    *Worker
-	saved     checkpoint // as last written to status.json
-	saving    bool
-	ended     bool
-	gone      bool
-	published bool // OnStatus was called before or, for a pod that may not run yet, OnPrepared
+	worker     *Worker
+	saved      checkpoint // as last written to status.json
+	saving     bool
+	ended      bool
+	gone       bool
+	unrecorded []Exit // they wait for the batch that is being recorded
+	recording  bool
+	published  bool // OnStatus was called before or, for a pod that may not run yet, OnPrepared
 }
 
 func (p *publisher) publish(m *machine, now time.Time) {
 	w := p.worker
+	p.publishExits(m)
 	if m.stage == StageRun {
 		p.publishPod(m, now)
 	} else {

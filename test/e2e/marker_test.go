@@ -25,9 +25,9 @@ const marker = "m4rker-of-a-secret"
 // markerMayBe matches the places in which SECURITY.md allows text from a container. The daemons fail on host-02.
 var markerMayBe = regexp.MustCompile(`^(` + strings.Join([]string{
 	`GET .*/(pods|events)(/.*)?`,
-	`GET .*/(failure-log|comparison)/.*`,
+	`GET .*/(failure-log|comparison|daemons|exit-logs)/.*`,
 	`picket (logs -l|get pods|describe pods|get events|events|status|why) .*`,
-	`file host-02/(logs/pods|data/pods|data/state\.db).*`,
+	`file host-02/(logs/pods|data/pods|data/exits|data/state\.db).*`,
 }, "|") + `)$`)
 
 const printingDaemon = `---

@@ -4,9 +4,11 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -91,4 +93,42 @@ func TestRealFullDiskHoldsTheWave(t *testing.T) {
 	f.Must(os.Truncate(filepath.Join(spool, "file"), file.Size()-500<<10))
 	f.Run(door, spooler(spool, "echo corrected"), "apply", "--wait", "-f", "-")
 	f.awaitText(door, "True", "get", "node", canary.Name, "-o", `jsonpath={.status.conditions[?(@.type=="DiskPressure")].status}`)
+}
+
+// A daemon fills the disk through an emptyDir. picket status names it, and its command frees the space.
+func TestRealStatusNamesThePodThatFillsTheDisk(t *testing.T) {
+	t.Parallel()
+	f := newRealFleet(t, 1, 1, lab.Options{NoDoor: func(i int) bool { return i > 0 }})
+	door, h := f.Hosts[0], f.Hosts[1]
+	f.Must(os.MkdirAll(h.DataDir(), 0o700))
+	f.Must(unix.Mount("tmpfs", h.DataDir(), "tmpfs", 0, "size=32m"))
+	t.Cleanup(func() { f.Must(unix.Unmount(h.DataDir(), unix.MNT_DETACH)) })
+	f.Must(h.Start(t.Context()))
+	f.Until("both hosts are Ready", func() bool { return f.ready(f.Hosts, 2) })
+
+	daemon := strings.Replace(spooler("", "true"), `hostPath: {path: ""}`, "emptyDir: {}", 1)
+	f.Run(door, daemon, "apply", "--wait", "-f", "-")
+	_, _ = f.Try(door, "", "exec", "ds/spooler", "--host", h.Name, "--", "sh", "-c", "cat /dev/zero >/spool/file") // it ends when the disk is full
+
+	advice := regexp.MustCompile(h.Name + `.*: pod default/spooler-\w+ uses .* for its own files.*\n +picket (delete pod \S+)`)
+	var command []string
+	f.Eventually("status names the pod", func() error {
+		status, _ := f.Try(door, "", "status")
+		if command = advice.FindStringSubmatch(status); command == nil {
+			return errors.New(status)
+		}
+		t.Log(status)
+		return nil
+	})
+
+	if status, _ := f.Try(h, "", "status"); !strings.Contains(status, "MiB of the disk's 32") {
+		t.Errorf("the host itself does not show the size:\n%s", status)
+	}
+
+	f.Run(door, "", strings.Fields(command[1])...)
+	f.Until("the space is free", func() bool {
+		var fs unix.Statfs_t
+		f.Must(unix.Statfs(h.DataDir(), &fs))
+		return fs.Bavail > fs.Blocks/2
+	})
 }

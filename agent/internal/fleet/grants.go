@@ -117,7 +117,7 @@ func (g Grants) anyDaemon(node, namespace string, names func(annotations map[str
 	nodeLabels, placement := n.GetLabels(), nodes.ForPlacement(n.(*corev1.Node))
 	for _, o := range g.Cache.List(objects.ResourceDaemonSets, namespace, nil, nil) {
 		ds := o.(*appsv1.DaemonSet)
-		placed := daemonset.Place(ds, placement).ShouldContinue
+		placed := daemonset.Select(ds, placement).ShouldContinue
 		if !placed && !g.retainsPod(ds, placement) {
 			continue
 		}

@@ -38,7 +38,7 @@ func (g Grants) mayReadSnapshot(node string, s objects.Snapshot) bool {
 		ds := o.(*appsv1.DaemonSet)
 		stored, _ := g.Fleet.Store.Get(objects.Key(manifest.RefOf(ds)))
 		uses := ds.Name == s.DaemonSet.Name || (s.IsShared() && s.IsListedIn(stored.Body))
-		return uses && (daemonset.Place(ds, placement).ShouldContinue || g.retainsPod(ds, placement))
+		return uses && (daemonset.Select(ds, placement).ShouldContinue || g.retainsPod(ds, placement))
 	})
 	return runsUser && g.MayRead(node, objects.Key(s.Source()))
 }

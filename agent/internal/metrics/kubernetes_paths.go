@@ -45,6 +45,7 @@ func (k Kubernetes) collectMain(out sender, node *corev1.Node) {
 	collect(out, pods, restartsFamily, unstableFamily)
 	if node != nil {
 		collect(out, []*corev1.Node{node}, nodeFamilies...)
+		collect(out, stopsOf(node, sets), stopFamily)
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/internal/fleetinfo"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/stopped"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -68,6 +69,7 @@ func newTestHost() testHost {
 		ManifestErrors: map[string]int{"web.yaml": 0, "bad.yaml": 2}, Objects: map[string]int{"DaemonSet": 1, "Secret": 3},
 		Events: map[string]uint64{"SuccessfulCreate": 5}, Certificates: map[string]time.Time{"host": time.Unix(1800000000, 0), "authority": time.Unix(1900000000, 0)},
 	}}
+	h.Node.Annotations = map[string]string{stopped.Annotation: stopped.List{{Namespace: "default", DaemonSet: "web", User: "ana", Since: time.Unix(1700000300, 0)}}.Encode()}
 	h.Reboots = map[string]fleetinfo.Reboot{"host-02": {Job: "default/kernel"}, "host-03": {Job: "default/kernel", Overdue: true}}
 	h.ImagesReceived = []runtime.ReceivedImage{{Name: "app:1", FromHosts: 5, FromRegistries: 1}, {Name: "web", FromHosts: 7}, {Name: "web", FromRegistries: 8}}
 	h.ImageTraffic.FromHosts, h.ImageTraffic.FromRegistries, h.ImageTraffic.ToHosts = 3000, 1000, 6000
@@ -157,6 +159,7 @@ picket_container_restarts_total{container="c",daemonset="web",namespace="default
 picket_container_restarts_total{container="d",daemonset="web",namespace="default",pod="web-abcde"} 0
 picket_container_restarts_total{container="side",daemonset="web",namespace="default",pod="web-abcde"} 1
 picket_containerd_up 1
+picket_daemon_stopped_timestamp_seconds{daemonset="web",namespace="default",node="host-01",user="ana"} 1.7000003e+09
 picket_events_total{reason="SuccessfulCreate"} 5
 picket_host_reboot_overdue{node="host-03"} 1
 picket_host_rebooting{node="host-02"} 1

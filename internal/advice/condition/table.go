@@ -99,6 +99,7 @@ var (
 	PodRangeUnusable   = define(Row{Type: "PodRangeUnusable", Title: "Pod range unusable"})
 	PodRequestsRefused = define(Row{Type: "PodRequestsRefused", Title: "Pod API requests are rejected", List: true, DuringReboot: true})
 	PodRouteDiverted   = define(Row{Type: reasons.PodRouteDiverted, Title: "Pod route diverted"})
+	PodsFillDisk       = define(Row{Type: reasons.PodsFillDisk, Title: "Pods fill the disk", Command: "df -h; df -i  # on HOST"})
 	PodsUnstable       = define(Row{Type: daemonset.NodePodsUnstable, Title: "Pods unstable", DuringReboot: true})
 	ProxyInvalid       = define(Row{Type: "ProxyInvalid", Title: "Proxy invalid", Command: "systemctl cat picketd containerd  # on HOST"})
 	RestartNeeded      = define(Row{

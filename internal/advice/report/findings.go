@@ -2,6 +2,7 @@ package report
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // findingsOf returns the problems in a condition that is true.
@@ -29,8 +31,13 @@ func findingsOf(n *corev1.Node, c corev1.NodeCondition, row condition.Row) (list
 	return list
 }
 
+var plainPath = regexp.MustCompile(`^/[-\w./]+$`)
+
 // hasInvalidName reports whether a finding is unsafe in a command. Any host can send a finding.
 func hasInvalidName(f finding.Finding) bool {
+	if f.Path != "" && !plainPath.MatchString(f.Path) {
+		return true
+	}
 	return slices.ContainsFunc([]string{f.Host, f.Namespace, f.DaemonSet, f.Pod}, func(name string) bool {
 		return name != "" && len(validation.IsDNS1123Subdomain(name)) > 0
 	})
@@ -60,6 +67,8 @@ func (s *Status) addFinding(n *corev1.Node, c corev1.NodeCondition, row conditio
 		Hosts: []string{suspect}, Reason: string(c.Type), Message: f.Message, Since: timeOrNil(c.LastTransitionTime), Command: row.CommandFor(suspect),
 		groupByMessage: true,
 	}
+	// The command of the pod that fills the disk replaces the general one.
+	p.Consequence = c.Type == corev1.NodeDiskPressure && statusof.Node(n, condition.PodsFillDisk.Type).Status == corev1.ConditionTrue
 	switch {
 	case f.Host != "": // it is listed once, although all its neighbours may report it
 		listed := func(o Problem) bool { return o.Reason == p.Reason && slices.Contains(o.Hosts, suspect) }
@@ -69,9 +78,15 @@ func (s *Status) addFinding(n *corev1.Node, c corev1.NodeCondition, row conditio
 		if suspect != host {
 			p.Message = "reported by " + host + ": " + f.Message
 		}
+	case f.Cause == finding.OwnFilesFillDisk:
+		p.Command = "picket delete pod " + f.Pod + NamespaceFlag(f.Namespace) + "  # it deletes these files, and a DaemonSet starts a new pod"
+	case f.Cause == finding.VolumeFillsDisk && f.Path == "":
+		p.Command = "picket status  # on " + host + "; it shows the directory"
+	case f.Cause == finding.VolumeFillsDisk:
+		p.Command = "du -ah " + f.Path + " | sort -h | tail  # on " + host + "; this is the daemon's data, so delete only what it does not need"
 	case f.DaemonSet != "": // it gets one problem, with the message of its first host
 		p.DaemonSet, p.groupByMessage = f.Namespace+"/"+f.DaemonSet, false
-		p.Command = "picket logs ds/" + f.DaemonSet + NamespaceFlag(f.Namespace)
+		p.Command = "picket logs ds/" + f.DaemonSet + NamespaceFlag(f.Namespace) + " --host " + host
 	case f.Pod != "" && c.Type == condition.PodsUnstable.Type:
 		p.Namespace, p.Pod, p.groupByMessage = f.Namespace, f.Pod, false
 		p.Command = "picket describe pod " + f.Pod + NamespaceFlag(f.Namespace)

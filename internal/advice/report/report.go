@@ -58,6 +58,7 @@ func Build(in Input) *Status {
 		return s // upgraded hosts report no pods, so all advice about workloads would be wrong
 	}
 
+	s.addStops(in)
 	s.healthyHosts = hostsWithout(s.Problems, in.Nodes)
 	s.addProtection(in)
 	s.addImages(in.ImagesAtRisk, in.DaemonSets, in.Nodes)
@@ -110,6 +111,8 @@ type Status struct {
 	LabelsChanged []ChangedLabels `json:"labelsChanged,omitempty"`
 	// Misscheduled lists the pods on hosts that their daemon set no longer selects. It does not affect OK.
 	Misscheduled []Misscheduled `json:"misscheduled,omitempty"`
+	// Stopped lists the daemons that users have stopped on some hosts. It does not affect OK.
+	Stopped []Stopped `json:"stopped,omitempty"`
 	// RangeOverlaps lists the pod ranges that overlap another network without a known harm. It does not affect OK.
 	RangeOverlaps []RangeOverlap `json:"podRangeOverlaps,omitempty"`
 	// Unprotected is set if no DaemonSet has picket.io/protect. It does not affect OK.
@@ -193,7 +196,9 @@ func (p Problem) IsProgress() bool {
 func (s *Status) add(p Problem) {
 	s.OK = false
 	same := func(o Problem) bool {
-		return o.DaemonSet == p.DaemonSet && o.Job == p.Job && o.Reason == p.Reason && (!p.groupByMessage || o.Message == p.Message)
+		hasSameSubject := o.DaemonSet == p.DaemonSet && o.Job == p.Job && o.Reason == p.Reason
+		isShownAlike := p.DaemonSet != "" || o.Consequence == p.Consequence
+		return hasSameSubject && isShownAlike && (!p.groupByMessage || o.Message == p.Message)
 	}
 	if i := slices.IndexFunc(s.Problems, same); i >= 0 {
 		o := &s.Problems[i]

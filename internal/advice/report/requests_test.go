@@ -25,7 +25,7 @@ func TestRefusedRequestsAreOneProblemForEachDaemonSet(t *testing.T) {
 		got = append(got, fmt.Sprintf("%s%v %s | %s", p.DaemonSet, p.Hosts, p.Message, p.Command))
 	}
 	want := []string{
-		"logs/shipper[host-0 host-1] list pods | picket logs ds/shipper -n logs",
+		"logs/shipper[host-0 host-1] list pods | picket logs ds/shipper -n logs --host host-0",
 		"[host-0] Pod default/bare: get nodes | picket logs bare",
 		"[host-1] further pods | picket describe node host-1",
 	}

@@ -26,7 +26,7 @@ func (s Status) Class(ds *appsv1.DaemonSet, revision string) Class {
 	isOutdated := !s.Updated || s.Revision != revision
 	isStable := !s.Unstable && s.Verdict == verdictNone
 	switch {
-	case s.HasPod && isOutdated, s.awaitsFirstPod():
+	case s.HasPod && isOutdated, s.AwaitsFirstPod():
 		// The update has yet to reach the host.
 		return ClassPending
 	case s.Updating, s.Stuck, s.Aside:

@@ -66,7 +66,8 @@ var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, core
 //	and of a Job: 14,
 //	and of the containers: tag 1, length 1, bytes,
 //	and of a trial: 5-13,
-//	and of the health: 2
+//	and of the health: 2,
+//	and of an unclean stop: 3
 func (s Status) Encode() []byte {
 	b := s.appendTo(make([]byte, 0, maxStatus))
 	if len(b) > maxStatus && s.Containers != "" {
@@ -97,7 +98,9 @@ func (s *Status) appendTo(b []byte) []byte {
 	if s.HasPod && s.Containers != "" {
 		b = appendText(append(b, containersTag), s.Containers)
 	}
-	return appendHealth(appendTrial(b, s.Trial), s.Trial.Health)
+	b = appendTrial(b, s.Trial)
+	b = appendHealth(b, s.Trial.Health)
+	return appendLastStop(b, s.LastStop)
 }
 
 // containersTag precedes Status.Containers.
@@ -115,7 +118,7 @@ func (s *Status) appendPod(b []byte) []byte {
 	b = appendTime(b, s.Created)
 	b = appendTime(b, s.LastRestart)
 	marks := s.marks()
-	hasLaterFields := s.Job.State != 0 || s.Containers != "" || s.Trial != (trial.Report{})
+	hasLaterFields := s.Job.State != 0 || s.Containers != "" || s.Trial != (trial.Report{}) || s.LastStop.IsUncleanStop()
 	if marks != 0 || hasLaterFields {
 		b = append(b, marks)
 	}
@@ -225,6 +228,7 @@ func (r *reader) readStatus() Status {
 	}
 	s.Trial = r.readTrial()
 	s.Trial.Health = r.readHealth()
+	s.LastStop = r.readLastStop()
 	return s
 }
 

@@ -1,6 +1,7 @@
 package daemonset
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,7 @@ const (
 	CodeAffinityUnreadable Code = 6
 	CodeTaint              Code = 7
 	CodeEvicted            Code = 8
+	CodeStopped            Code = 9
 
 	// Placed and not available.
 	CodeNoPod       Code = 16
@@ -120,6 +122,7 @@ var codeInfos = [...]codeInfo{
 		}
 		return "taint " + w.detail + " is tolerated for " + limit + " only; no pod runs on this host until the taint is removed"
 	}},
+	CodeStopped: {reasons.Stopped, func(w messageArgs) string { return cmp.Or(w.localDetail, "stopped by a user") }},
 
 	CodeNoPod:       {reasons.NoPod, fixedText("no pod is running yet")},
 	CodeTerminating: {reasons.Terminating, func(w messageArgs) string { return "pod " + w.pod + " is terminating" }},

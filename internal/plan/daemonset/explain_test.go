@@ -152,6 +152,7 @@ func TestReasons(t *testing.T) {
 	}
 	seen[CodeFailedLate] = true                                                // TestLateFailuresNeedATenth
 	seen[CodeFirstPod], seen[CodeRemoval], seen[CodeCutOff] = true, true, true // agent/internal/workload/protect_changes_test.go
+	seen[CodeStopped] = true                                                   // agent/internal/host/daemons_test.go
 	seen[CodeNoRevision] = true                                                // TestWithoutHistoryNothingIsReplaced
 	seen[codeComparing] = true                                                 // agent/internal/workload/anomaly_test.go
 	for c := CodeNone; c < CodeContainerCreating; c++ {
@@ -171,7 +172,7 @@ func TestCodesAreForEver(t *testing.T) {
 			list = append(list, "-")
 		}
 	}
-	const want = "Deleted NodeName OS NodeSelector NodeAffinity NodeAffinityUnreadable Taint Evicted - " +
+	const want = "Deleted NodeName OS NodeSelector NodeAffinity NodeAffinityUnreadable Taint Evicted Stopped - " +
 		"NoPod Terminating Finished NotReady Other MinReadySeconds ReadinessProbe FailedAfterUpdate FirstPod CutOff - Comparing " +
 		"Replacing Paused OnDelete Surging OthersHere NoRevision " +
 		"SurgePodFails Removal " +

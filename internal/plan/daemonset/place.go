@@ -10,14 +10,26 @@ import (
 	corev1helpers "k8s.io/component-helpers/scheduling/corev1"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	"k8s.io/klog/v2"
+
+	"github.com/picketd/picket/internal/protocol/stopped"
 )
 
 // discardLogger is the logger that component-helpers requires; its zero value logs nothing.
 var discardLogger klog.Logger
 
-// Place answers the two questions of Kubernetes' NodeShouldRunDaemonPod for one host. Plan handles the timers of NoExecute taints
-// that are tolerated for a limited time, because they need saved state and the time.
+// Place is Select, except that a host on which a user has stopped the DaemonSet is not placed.
 func Place(ds *appsv1.DaemonSet, node *corev1.Node) Placement {
+	if stop := stopped.On(node).Of(ds.Namespace, ds.Name); stop != nil {
+		return notPlaced(cause{code: CodeStopped, localDetail: stop.String()})
+	}
+	return Select(ds, node)
+}
+
+// Select answers the two questions of Kubernetes' NodeShouldRunDaemonPod for one host. Plan handles the timers of NoExecute taints
+// that are tolerated for a limited time, because they need saved state and the time.
+//
+// It decides which Secrets and images a host keeps, so that a stopped daemon can start again without a door.
+func Select(ds *appsv1.DaemonSet, node *corev1.Node) Placement {
 	spec := &ds.Spec.Template.Spec
 	why := nodeMismatch(spec, node)
 	if why.code != CodeNone {

@@ -135,8 +135,8 @@ func (p *planner) withholdFirstPod() {
 	p.attempt.onWithheld()
 }
 
-// awaitsFirstPod reports whether the update has yet to give a newly placed host its pod.
-func (s *Status) awaitsFirstPod() bool {
+// AwaitsFirstPod reports whether the update has yet to give a newly placed host its pod.
+func (s *Status) AwaitsFirstPod() bool {
 	isWithheld := s.Code == CodeWave || s.Code == CodeFirstPod
 	return s.Placed && !s.HasPod && isWithheld
 }
@@ -144,7 +144,7 @@ func (s *Status) awaitsFirstPod() bool {
 // placementAwaitsWindow reports whether the last wave would add or remove pods outside the maintenance window.
 func (p *planner) placementAwaitsWindow() bool {
 	changes := func(s *Status) bool {
-		gainsOrLosesPod := s.Code == CodeRemoval || s.awaitsFirstPod()
+		gainsOrLosesPod := s.Code == CodeRemoval || s.AwaitsFirstPod()
 		return gainsOrLosesPod && s.Generation == p.view.Generation
 	}
 	if !p.view.Window.Closed || !p.placesInWaves() {

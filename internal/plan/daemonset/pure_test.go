@@ -31,6 +31,8 @@ var allowedImports = map[string][]string{
 
 	"github.com/google/uuid":                               {"UUID", "NewSHA1", "NameSpaceDNS", "Parse"},
 	"github.com/picketd/picket/internal/protocol/anomaly":  {"Anomalous", "Ignored", "Pending", "Pressure", "State", "Unnoticed"},
+	"github.com/picketd/picket/internal/protocol/exits":    nil,
+	"github.com/picketd/picket/internal/protocol/stopped":  nil,
 	"github.com/picketd/picket/internal/protocol/failure":  nil,
 	"github.com/picketd/picket/internal/spec/dockerlike":   {"HasDefaults"},
 	"github.com/picketd/picket/internal/spec/failureshare": nil,

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/internal/protocol/anomaly"
+	"github.com/picketd/picket/internal/protocol/exits"
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 	"github.com/picketd/picket/internal/spec/window"
@@ -276,6 +277,8 @@ type Status struct {
 
 	Job   JobStatus
 	Trial trial.Report
+	// LastStop is set if the predecessor of the pod did not stop cleanly. The agent sets it, and it affects no plan.
+	LastStop exits.Outcome
 
 	// The receiver of a status sets the following fields. They are not encoded.
 

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/stopped"
 	"github.com/picketd/picket/internal/protocol/trial"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/overrides"
@@ -88,7 +89,17 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) whyinfo.Host {
 	if w.Silent != "" {
 		since = w.SilentSince
 	}
+	if !h.Placed && node != nil {
+		h.Stop = stopped.On(node).Of(b.ds.Namespace, b.ds.Name)
+	}
+	if h.State == reasons.NotPlaced && h.Stop != nil {
+		since = h.Stop.Since
+	}
+	if h.State == reasons.NotPlaced && w.Code == CodeStopped { // the status may arrive before the Node
+		h.State = reasons.Stopped
+	}
 	h.Since = timeOrNil(since)
+	h.LastStop = w.LastStop
 	h.Until = timeOrNil(w.waitEnd())
 	h.FailsAt = timeOrNil(w.Trial.FailsAt)
 	h.Reason, h.Message = b.hostReason(w)

@@ -28,6 +28,9 @@ func (b whyBuilder) noHosts(hosts []whyinfo.Host) (message, command string) {
 	if len(unreported) > 0 {
 		return "this DaemonSet matches only hosts that have not reported on it yet: " + Named(unreported), "picket describe node " + unreported[0]
 	}
+	if i := slices.IndexFunc(hosts, func(h whyinfo.Host) bool { return h.Stop != nil }); i >= 0 {
+		return "this DaemonSet runs on no host: it was " + hosts[i].Stop.String(), "picket start ds/" + b.ds.Name + inNamespace(b.ds) + " --all"
+	}
 	// A taint is checked last: these hosts match otherwise, so they are the ones that the user meant.
 	tainted := slices.IndexFunc(b.statuses, b.isExcludedByTaint)
 	if tainted >= 0 {

@@ -68,7 +68,7 @@ func hasWindow(ds *appsv1.DaemonSet) bool { return ds.Annotations[window.Annotat
 // isOld reports whether the host has a pod that the update has yet to replace, or waits for its first pod.
 func (s *Status) isOld() bool {
 	hasOldPod := s.hasPlacedPod() && !s.Updated
-	return hasOldPod || s.awaitsFirstPod()
+	return hasOldPod || s.AwaitsFirstPod()
 }
 
 // addWindow sets CodeWindow in the statuses of the hosts that would otherwise seem to wait for other hosts.

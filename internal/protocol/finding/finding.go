@@ -21,6 +21,8 @@ type Finding struct {
 	Namespace string `json:"namespace,omitempty"`
 	DaemonSet string `json:"daemonSet,omitempty"`
 	Pod       string `json:"pod,omitempty"`
+	// Path is the directory of VolumeFillsDisk.
+	Path string `json:"path,omitempty"`
 }
 
 // Cause is a cause that needs another command than that of its condition. The report ignores a cause that it does not know.
@@ -30,6 +32,12 @@ type Cause string
 const (
 	PortBlocked      Cause = "PortBlocked"
 	LargePacketsLost Cause = "LargePacketsLost"
+)
+
+// These causes name what fills a disk: files that go with their pod, or a directory that outlasts it.
+const (
+	OwnFilesFillDisk Cause = "OwnFilesFillDisk"
+	VolumeFillsDisk  Cause = "VolumeFillsDisk"
 )
 
 // These causes name what a host needs.

@@ -196,6 +196,7 @@ const (
 	PodCompleted               = "PodCompleted"
 	PodFailed                  = "PodFailed"
 	PodInitializing            = "PodInitializing"
+	PodsFillDisk               = "PodsFillDisk"
 	PodsUnstable               = "PodsUnstable"
 	PostStartHookError         = "PostStartHookError"
 	ProbeWarning               = "ProbeWarning"
@@ -213,6 +214,8 @@ const (
 	Unhealthy                  = "Unhealthy"
 	Unknown                    = "Unknown"
 	Unstable                   = "Unstable"
+	Stopped                    = "Stopped"
+	UncleanStop                = "UncleanStop"
 )
 
 // Rollouts.

@@ -37,10 +37,15 @@ const (
 const (
 	Admit            Pattern = "/picket.io/v1/admit/{node}"
 	Comparison       Pattern = "/picket.io/v1/nodes/{node}/comparison/{namespace}/{name}"
+	Daemon           Pattern = "/picket.io/v1/nodes/{node}/daemons/{namespace}/{name}"
+	DaemonAction     Pattern = "/picket.io/v1/nodes/{node}/daemons/{namespace}/{name}/{action}"
+	DaemonExitLogs   Pattern = "/picket.io/v1/nodes/{node}/exit-logs/{namespace}/{name}"
 	DaemonSetChanges Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/changes"
 	DaemonSetCheck   Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/check"
 	DaemonSetPromote Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/promote"
 	DaemonSetPushed  Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/pushed"
+	DaemonSetStart   Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/start"
+	DaemonSetStop    Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/stop"
 	DaemonSetWhy     Pattern = "/apis/picket.io/v1/namespaces/{namespace}/daemonsets/{name}/why"
 	FailureLog       Pattern = "/picket.io/v1/nodes/{node}/failure-log/{namespace}/{name}/{revision}"
 	JobPromote       Pattern = "/apis/picket.io/v1/namespaces/{namespace}/jobs/{name}/promote"
@@ -93,3 +98,7 @@ func (p Pattern) Match(path string) (values map[string]string, ok bool) {
 
 // CauseLeft is in the details of an error of Leave if the host has left the fleet anyway.
 const CauseLeft = "Left"
+
+// CauseHostFailed is in the details of the response of DaemonSetStop and DaemonSetStart, once for each host on which the action has
+// failed. The field of the cause is the host.
+const CauseHostFailed = "HostFailed"

@@ -6,8 +6,10 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/picketd/picket/internal/protocol/exits"
 	"github.com/picketd/picket/internal/protocol/failure"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/stopped"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 	"github.com/picketd/picket/internal/spec/window"
@@ -38,7 +40,7 @@ type Why struct {
 func (w *Why) OmitWell() {
 	all := len(w.Hosts)
 	w.Hosts = slices.DeleteFunc(w.Hosts, func(h Host) bool {
-		isNotable := h.Reason != "" || h.LabelsChanged || h.Anomaly
+		isNotable := h.Reason != "" || h.LabelsChanged || h.Anomaly || h.LastStop.IsUncleanStop()
 		isDone := h.Placed && h.Current && h.State == reasons.Available
 		return isDone && !isNotable
 	})
@@ -91,7 +93,7 @@ type Host struct {
 	Revision     int64  `json:"revision,omitempty"` // 0 if it is no longer in the history
 	RevisionHash string `json:"revisionHash,omitempty"`
 	Current      bool   `json:"current"`
-	// State is Available, Ready, NotReady, Updating, Terminating, Failed, Silent, NoPod, NotPlaced or Rebooting, from package reasons.
+	// State is Available, Ready, NotReady, Updating, Terminating, Failed, Silent, NoPod, NotPlaced, Stopped or Rebooting, from package reasons.
 	State string `json:"state"`
 	// Since is when that state began, as far as is known.
 	Since *metav1.Time `json:"since,omitempty"`
@@ -113,6 +115,10 @@ type Host struct {
 	OverrideNodes string `json:"overrideNodes,omitempty"`
 	// LabelsChanged: the pod was created for other labels. Another override matches now, or a value that was copied from the Node differs.
 	LabelsChanged bool `json:"labelsChanged,omitempty"`
+	// Stop is set if a user has stopped the daemon on this host.
+	Stop *stopped.Stop `json:"stop,omitempty"`
+	// LastStop is set if the predecessor of the host's pod did not stop cleanly.
+	LastStop exits.Outcome `json:"lastStop,omitzero"`
 }
 
 // Wave describes one wave of a rollout. WhyHost.Wave assigns the hosts to it.

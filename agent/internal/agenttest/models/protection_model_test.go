@@ -23,6 +23,7 @@ import (
 //	protection_apply_test.go     the user's manifests
 //	protection_recreate_test.go  objects that are deleted and created again
 //	protection_nodes_test.go     taints, cordons and labels
+//	protection_stops_test.go     picket stop, start and restart
 //	protection_hosts_test.go     reboots, outages, and pods that stop slowly
 //	protection_restore_test.go   a backup, and its restore in a new fleet
 func TestProtectionModel(t *testing.T) {
@@ -55,7 +56,7 @@ func sampleProtections() (seeds []uint64) {
 	for seed := range uint64(20) {
 		seeds = append(seeds, seed+1, firstShapedSeed+seed)
 	}
-	seeds = slices.Concat(seeds, taintedSeeds(10), edgeSeeds(12), pinnedProtections)
+	seeds = slices.Concat(seeds, taintedSeeds(10), edgeSeeds(12), stopSeeds(12), pinnedProtections)
 	slices.Sort(seeds)
 	return slices.Compact(seeds)
 }
@@ -97,6 +98,9 @@ var pinnedProtections = []uint64{
 	400008, // all clients count the same pods after a rollback
 	400022, // an update is complete while a selected host is off
 	400004, // a complete revision stays complete in the history
+
+	firstStopSeed, firstStopSeed + 1, firstStopSeed + 2, firstStopSeed + 3,
+	500040, // the canary is stopped during its soak time, and the last host reboots
 }
 
 // firstShapedSeed is the first seed whose fleet has one of the protectionShapes.
@@ -154,6 +158,8 @@ type protectedChange struct {
 	// nodeBefore precedes the write, and nodeAmid precedes the event. nodePick selects their host.
 	nodeBefore, nodeAmid axisValue
 	nodePick             int
+	// bounce is done to a host that is no canary: during the update, or while it is held or rolled back.
+	bounce axisValue
 
 	recreation  recreation // for the edits that delete an object, and for thenRecreate
 	outage      axisValue
@@ -166,9 +172,11 @@ type protectionSequence struct {
 	twoDoors bool
 	// hasHostOff adds a selected host that is off all the time.
 	hasHostOff bool
-	writer     axisValue
-	first      protectedChange // the installation
-	changes    []protectedChange
+	// usesStops makes the user stop the daemon on a host where the sequence would taint that host.
+	usesStops bool
+	writer    axisValue
+	first     protectedChange // the installation
+	changes   []protectedChange
 
 	secretKind  axisValue     // "" for a required Opaque Secret
 	gracePeriod time.Duration // 0 for the default
@@ -200,6 +208,8 @@ func drawProtectionSequence(seed uint64) protectionSequence {
 		q.changes = append(q.changes, draw(drawFrom(r, editImage, editConfigMap, editSecret, editSecretName, editPlacement, editPlacement, editEarlier)))
 	}
 	switch {
+	case seed >= firstStopSeed:
+		q.addStops(r)
 	case seed >= firstEdgeSeed:
 		q.addEdgeCases(r)
 	case seed >= firstShapedSeed:

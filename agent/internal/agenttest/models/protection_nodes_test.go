@@ -73,6 +73,10 @@ func (m *protectionRun) taint(h *protectedHost, tainted bool) {
 	if h.tainted == tainted {
 		return
 	}
+	if m.usesStops {
+		m.stopOrStart(h, tainted)
+		return
+	}
 	h.tainted, h.excused = tainted, h.pod
 	if m.attempt != nil && h.sees != m.lastGood().protectedPod { // a rollback may give the host the last good version
 		delete(m.attempt.ids, h.name)

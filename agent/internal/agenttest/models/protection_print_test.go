@@ -31,6 +31,7 @@ func (p *phrases) addIf(applies bool, format string, args ...any) {
 func (q protectionSequence) String() string {
 	fleet := phrases{fmt.Sprintf("hosts in the groups %v", q.groups), string(q.writer)}
 	fleet.addIf(q.twoDoors, "two doors")
+	fleet.addIf(q.usesStops, "stops in place of taints")
 	fleet.addIf(q.hasHostOff, "another selected host is off")
 	fleet.addIf(q.secretKind != "", "the Secret is %s", q.secretKind)
 	fleet.addIf(q.gracePeriod > 0, "grace period %s", q.gracePeriod)
@@ -55,6 +56,7 @@ func (c protectedChange) String() string {
 	list.addIf(c.nodeAmid != "", "after %s: %s", c.eventAt, c.nodeAmid)
 	list.addIf(c.event != "", "after %s: %s", c.eventAt, c.event)
 	list.addIf(mayFail && c.then != "", "after a failure: %s", c.then)
+	list.addIf(c.bounce != "", "meanwhile: %s", c.bounce)
 	list.addIf(recreates, "%s", c.recreation)
 	list.addIf(c.pick != 0, "pick %d", c.pick)
 	list.addIf(c.nodePick != 0, "Node pick %d", c.nodePick)

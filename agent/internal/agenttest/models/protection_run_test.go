@@ -51,8 +51,9 @@ type protectedHost struct {
 	sees  protectedPod
 	since time.Time
 
-	tainted bool
-	pod     string // the UID of the pod whose container ran last; a power failure restarts the same pod
+	tainted   bool      // or stopped, if the sequence usesStops
+	stoppedAt time.Time // zero unless the daemon is stopped
+	pod       string    // the UID of the pod whose container ran last; a power failure restarts the same pod
 	// excused is the pod at the last change of the host's taint or group. It may stay, although it is not of the last good version.
 	excused string
 }
@@ -178,6 +179,7 @@ func (m *protectionRun) tick() {
 		}
 	}
 	m.checkProtected()
+	m.checkStopped()
 	m.checkFrozen()
 	m.checkAnnouncements()
 	if !slices.Equal(isolated, m.isolated) {

@@ -169,6 +169,7 @@ func (m *protectionRun) change(c protectedChange) {
 	m.flaws[v.protectedPod] = c.flaw
 	m.prepare(c)
 	m.begin(v, c)
+	m.bounce(c)
 	switch {
 	case c.flaw != "":
 		m.awaitRollback(v, c)
@@ -176,7 +177,7 @@ func (m *protectionRun) change(c protectedChange) {
 		m.awaitFailure()
 		m.pass(3 * protectedSoak)
 		m.await(time.Minute, "Exact: all pods stay", func() bool {
-			return !slices.ContainsFunc(m.machines, func(h *protectedHost) bool { return good.places(h.group) && h.id == "" })
+			return !slices.ContainsFunc(m.machines, func(h *protectedHost) bool { return good.places(h.group) && h.id == "" && h.stoppedAt.IsZero() })
 		})
 	default:
 		m.awaitCompletion(10*time.Minute, v)

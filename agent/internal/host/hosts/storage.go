@@ -5,6 +5,9 @@ import (
 
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
+	"github.com/picketd/picket/internal/advice/condition"
+	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 func (m *Manager) sendStatus(s nodes.Status) {
@@ -19,6 +22,15 @@ func (m *Manager) SetStorageError(err error) {
 	if sent := m.sentStatus.Load(); sent == nil || status != *sent || status != m.Status {
 		m.ChangeStatus(func(s *nodes.Status) { *s = status })
 	}
+}
+
+// SetDiskUsers publishes the pods that fill the disk, the largest first. The status has that one too, for a disk on which the Report
+// cannot be saved.
+func (m *Manager) SetDiskUsers(found []finding.Finding) {
+	if user := nodes.DiskUserOf(found); user != m.Status.DiskUser {
+		m.ChangeStatus(func(s *nodes.Status) { s.DiskUser = user })
+	}
+	m.SetProblem(condition.PodsFillDisk, reasons.PodsFillDisk, finding.Message(found...), found...)
 }
 
 // ReportStall publishes that a disk hangs. Call it outside the loop. usedByLoop means that the loop may wait for that disk.

@@ -27,6 +27,9 @@ func (m *Manager) CreatePod(d *specs.Entry, action daemonset.Action, now time.Ti
 		if unusable == "" && !h.ImagesOnly && h.Network != "" && h.Network != m.networkInputs(h.Pod) {
 			unusable = "the host's network settings changed after the pod's network was created"
 		}
+		if unusable == "" && m.Pods.MissesLayers(h) {
+			unusable = "it lacks the files that the previous container has written"
+		}
 		if unusable == "" {
 			m.Pods.Release(h, now)
 			warnOfMissingKeys(m.Env, h.Pod)

@@ -48,7 +48,7 @@ func (m *Manager) UpdateNeeds() {
 func (m *Manager) findNeeds() map[string]fleet.Need {
 	found := map[string]fleet.Need{}
 	for name, d := range m.specs.Entries {
-		if d.MayCreatePods() && daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
+		if d.MayCreatePods() && daemonset.Select(d.Object, m.Node.Current).ShouldContinue {
 			for _, ref := range m.refsOf(d) {
 				found[objects.Key(ref)] = fleet.NeedCurrent
 			}
@@ -99,7 +99,7 @@ func (m *Manager) findNeeds() map[string]fleet.Need {
 // keysToRestore returns the snapshots of a DaemonSet's last good revision that this host has. A canary that loses contact with the
 // doors could not fetch them again.
 func (m *Manager) keysToRestore(name types.NamespacedName, d *specs.Entry) []string {
-	if d.Object == nil || !daemonset.Place(d.Object, m.Node.Current).ShouldContinue {
+	if d.Object == nil || !daemonset.Select(d.Object, m.Node.Current).ShouldContinue {
 		return nil
 	}
 	good := revisionmeta.UndoTarget(d.Object, d.Revisions)

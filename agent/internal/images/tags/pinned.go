@@ -24,7 +24,7 @@ var ErrNotAdopted = errors.New("picketd has not listed the running containers ye
 // disk was full. Images imported here stay too: no other host may have them.
 func (m *Manager) PinnedImages() ([]string, error) {
 	runsHere := func(d *specs.Entry) bool {
-		p := daemonset.Place(d.Object, m.Node.Current)
+		p := daemonset.Select(d.Object, m.Node.Current)
 		return d.MayCreatePods() && (p.ShouldRun || p.ShouldContinue)
 	}
 	pinned, err := m.imagesOfWorkloads(runsHere, func(template *corev1.PodTemplateSpec) []*corev1.PodSpec {

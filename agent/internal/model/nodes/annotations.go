@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/finding"
+	"github.com/picketd/picket/internal/protocol/stopped"
 )
 
 // Certificates describes the certificates that a host uses. Authorities are identified by their fingerprints.
@@ -52,16 +53,19 @@ func (n *Node) ownAnnotations() map[string]string {
 		fleetinfo.AnnotationRebootRequired: string(n.Report.Reboot.Need),
 
 		fleetinfo.AnnotationPodRangeOverlap: n.Report.PodRangeOverlap,
+
+		stopped.Annotation: n.Report.Stopped.Encode(),
 	}
 }
 
 // findings returns the value of finding.Annotation. Like their conditions, findings are omitted while the host is unreachable.
 func (n *Node) findings() string {
-	if len(n.Report.Problems) == 0 || n.Ready().Status == corev1.ConditionUnknown {
+	problems := n.problems()
+	if len(problems) == 0 || n.Ready().Status == corev1.ConditionUnknown {
 		return ""
 	}
 	all := map[string][]finding.Finding{}
-	for kind, p := range n.Report.Problems {
+	for kind, p := range problems {
 		if len(p.Findings) > 0 {
 			all[string(kind)] = p.Findings
 		}

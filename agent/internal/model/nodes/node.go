@@ -25,6 +25,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/stopped"
 	"github.com/picketd/picket/internal/spec/hostlabels"
 )
 
@@ -107,6 +108,8 @@ type Report struct {
 	Reboot RebootReport    `json:"reboot,omitzero"`
 	// PodRangeOverlap is the value of fleetinfo.AnnotationPodRangeOverlap.
 	PodRangeOverlap string `json:"podRangeOverlap,omitempty"`
+	// Stopped has the daemons that users have stopped on the host.
+	Stopped stopped.List `json:"stopped,omitempty"`
 }
 
 // IsKnown reports whether the host's Report has arrived. Every release reports its architecture.
@@ -207,8 +210,9 @@ func (n *Node) allConditions() (list []corev1.NodeCondition) {
 		list = append(list, *n.Conflict)
 	}
 	if n.Ready().Status != corev1.ConditionUnknown {
-		for _, kind := range slices.Sorted(maps.Keys(n.Report.Problems)) {
-			p := n.Report.Problems[kind]
+		problems := n.problems()
+		for _, kind := range slices.Sorted(maps.Keys(problems)) {
+			p := problems[kind]
 			list = append(list, ProblemCondition(kind, p.Reason, p.Message, p.Since.Time))
 		}
 	}
@@ -338,9 +342,13 @@ func (n *Node) ownedFieldError(what, key string) error {
 	return apierrors.NewForbidden(Resource, n.Name, fmt.Errorf("%s %s is set in %s on %s: change it there (node.%ss)", what, key, file, n.Name, what))
 }
 
-// SameForPlacement reports whether two versions of a Node have the same labels and taints, so that the same pods run there.
+// SameForPlacement reports whether two versions of a Node have the same labels, taints and stops, so that the same pods run there.
 func SameForPlacement(a, b *corev1.Node) bool {
-	return a != nil && b != nil && maps.Equal(a.Labels, b.Labels) && slices.EqualFunc(a.Spec.Taints, b.Spec.Taints, equalTaints)
+	if a == nil || b == nil {
+		return false
+	}
+	hasSameStops := a.Annotations[stopped.Annotation] == b.Annotations[stopped.Annotation]
+	return hasSameStops && maps.Equal(a.Labels, b.Labels) && slices.EqualFunc(a.Spec.Taints, b.Spec.Taints, equalTaints)
 }
 
 func equalTaints(a, b corev1.Taint) bool {

@@ -27,16 +27,19 @@ type Status struct {
 	// StorageError is why the host cannot save, and StorageSince since when. Such a host cannot publish a new Report either.
 	StorageError string
 	StorageSince time.Time
+	// DiskUser is sent with a StorageError, in place of the condition in the Report.
+	DiskUser DiskUser
 }
 
-// maxStorageError keeps a Status below cluster.MaxStatus.
-const maxStorageError = 80
+// These limits keep a Status below cluster.MaxStatus. maxStorageFields is for the StorageError and the DiskUser together.
+const (
+	maxStorageError  = 80
+	maxStorageFields = 90
+)
 
 // WithStorageError returns the status with another StorageError, which it shortens; "" removes it.
 func (w Status) WithStorageError(message string, now time.Time) Status {
-	if len(message) > maxStorageError {
-		message = strings.ToValidUTF8(message[:maxStorageError-len("…")], "") + "…"
-	}
+	message = cutText(message, maxStorageError)
 	switch {
 	case message == "":
 		w.StorageSince = time.Time{}
@@ -47,14 +50,21 @@ func (w Status) WithStorageError(message string, now time.Time) Status {
 	return w
 }
 
+func cutText(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit-len("…")], "") + "…"
+}
+
 type pressureState struct {
 	On    bool
 	Since time.Time
 }
 
 // A Status is encoded as: format 2 | flags: 1 containerd is up, 2 going down, 4 << n pressure n, 32 outdated, 64 storage error | since,
-// then the time of each pressure, in Unix seconds | with flag 64: its time, the length of its text, the text. Later releases add flags, and
-// fields at the end; a release ignores unknown additions.
+// then the time of each pressure, in Unix seconds | with flag 64: its time, the length of its text, the text, and perhaps a DiskUser.
+// Later releases add flags, and fields at the end; a release ignores unknown additions.
 const (
 	statusFormat   = 2
 	flagContainerd = 1
@@ -94,8 +104,10 @@ func (w Status) Encode() []byte {
 	}
 	if w.StorageError != "" {
 		flags |= flagStorage
-		times = append(binary.AppendVarint(times, w.StorageSince.Unix()), byte(len(w.StorageError)))
-		times = append(times, w.StorageError...)
+		user := w.DiskUser.encode()
+		text := cutText(w.StorageError, min(maxStorageError, maxStorageFields-len(user)))
+		times = append(binary.AppendVarint(times, w.StorageSince.Unix()), byte(len(text)))
+		times = append(append(times, text...), user...)
 	}
 	return append([]byte{statusFormat, flags}, times...)
 }
@@ -126,7 +138,9 @@ func DecodeStatus(b []byte) (Status, error) {
 		if len(rest) == 0 || len(rest) <= int(rest[0]) {
 			return Status{}, errors.New("the storage error in the status is truncated")
 		}
-		w.StorageError = strings.ToValidUTF8(string(rest[1:1+int(rest[0])]), "")
+		end := 1 + int(rest[0])
+		w.StorageError = strings.ToValidUTF8(string(rest[1:end]), "")
+		w.DiskUser = decodeDiskUser(rest[end:])
 	}
 	return w, nil
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,8 +19,8 @@ import (
 	"github.com/picketd/picket/internal/sys/file"
 )
 
-// A container with Docker's defaults keeps the files that it has written, its layer, through a reboot. But a shutdown ends its pod. So that
-// pod leaves a note, with which the DaemonSet's next pod finds the layers.
+// A container with Docker's defaults keeps the files that it has written, its layer, through a reboot, picket stop and picket restart. But
+// these end its pod. So that pod leaves a note, with which the DaemonSet's next pod finds the layers.
 
 // leftLayers is that note.
 type leftLayers struct {
@@ -43,14 +44,14 @@ func (s *Set) readNote(daemonSet types.NamespacedName) (left leftLayers) {
 		err = json.Unmarshal(data, &left)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("cannot find the files that a container wrote before the reboot", "daemonset", daemonSet, "error", err)
+		s.log.Warn("cannot find the files that a container wrote before it stopped", "daemonset", daemonSet, "error", err)
 	}
 	return left
 }
 
 func (h *Pod) layers() string { return cmp.Or(h.Layers, string(h.Pod.UID)) }
 
-// leaveLayers writes the note of a pod that stops with its host, and reports whether the layers must stay.
+// leaveLayers writes the note of a pod that stops without an update, and reports whether the layers must stay.
 func (s *Set) leaveLayers(h *Pod) bool {
 	if h.Stop != nil || !dockerlike.HasDefaults(h.Pod.Annotations) {
 		return false
@@ -63,19 +64,35 @@ func (s *Set) leaveLayers(h *Pod) bool {
 		err = file.ReplaceState(s.Records.notePath(Owner(h.Pod)), data, true)
 	}
 	if err != nil {
-		s.log.Warn("cannot keep the files that a container has written through the reboot", "pod", h.Pod.Name, "error", err)
+		s.log.Warn("cannot keep the files that a container has written for its next start", "pod", h.Pod.Name, "error", err)
 	}
 	return err == nil
 }
 
-// findLayers gives a new pod the layers that a pod of its revision has left.
+// findLayers gives a new pod the layers that a pod of its revision has left, unless that pod still writes to them.
 func (s *Set) findLayers(h *Pod) {
+	name := s.layersLeftFor(h)
+	isWriting := func(other *Pod) bool { return other.layers() == name && other.Stop != nil && !other.HasEnded() }
+	if name != "" && !slices.ContainsFunc(s.ByOwner.Of(Owner(h.Pod)), isWriting) {
+		h.Layers = name
+	}
+}
+
+// MissesLayers reports whether a warm pod was prepared too early to take the layers that its predecessor has left.
+func (s *Set) MissesLayers(h *Pod) bool {
+	name := s.layersLeftFor(h)
+	return name != "" && name != h.Layers
+}
+
+// layersLeftFor returns the name of the layers that a pod of the same revision has left, or "".
+func (s *Set) layersLeftFor(h *Pod) string {
 	if !IsDaemon(h.Pod) || !dockerlike.HasDefaults(h.Pod.Annotations) {
-		return
+		return ""
 	}
 	if left := s.readNote(Owner(h.Pod)); left.Revision == revisionOf(h.Pod) {
-		h.Layers = left.Name
+		return left.Name
 	}
+	return ""
 }
 
 // dropNote removes the note when a pod of its DaemonSet runs, and the layers unless that pod has taken them.

@@ -22,6 +22,7 @@ import (
 	"github.com/picketd/picket/agent/pod"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/containertext"
+	"github.com/picketd/picket/internal/protocol/exits"
 	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/spec/dockerlike"
 	"github.com/picketd/picket/runtime"
@@ -38,6 +39,8 @@ type Set struct {
 	log     *slog.Logger
 	ByUID   Index
 	ByOwner OwnerIndex
+	// LastStops has the DaemonSets whose last pod did not stop cleanly. It is not saved.
+	LastStops map[types.NamespacedName]exits.Outcome
 	// Changes counts how often a pod was published or removed.
 	Changes uint64
 	// OnJobPodRemoved is called when the pod of a Job is gone. It may be nil.
@@ -52,7 +55,8 @@ type Set struct {
 func New(config *pod.Config, cache *cache.Cache) *Set {
 	s := &Set{
 		Records: RecordStore{config.Dir}, Config: config, cache: cache, log: config.Log, ByUID: Index{}, ByOwner: OwnerIndex{},
-		reports: reports{byUID: map[types.UID]report{}, ready: make(chan struct{}, 1)},
+		LastStops: map[types.NamespacedName]exits.Outcome{},
+		reports:   reports{byUID: map[types.UID]report{}, ready: make(chan struct{}, 1)},
 	}
 	config.Prefetch = make(chan struct{}, prefetchesAtOnce)
 	s.reportTo(config)
@@ -91,6 +95,9 @@ type Pod struct {
 
 	outdatedSince time.Time // see MarkMixedConfig
 }
+
+// HasEnded reports whether the last process of a stopped pod has exited.
+func (h *Pod) HasEnded() bool { return h.Stop != nil && h.exited }
 
 // IsNameOrUIDInUse reports whether another pod on this host has the uid or the name of a new one.
 func (s *Set) IsNameOrUIDInUse(p *corev1.Pod) bool {
@@ -145,6 +152,11 @@ func (s *Set) Stop(uid types.UID, grace *int64, reason string, now time.Time) er
 	return s.stopPod(uid, grace, pod.Stop{Reason: reason}, now, s.saveStopping)
 }
 
+// StopByHand stops a daemon's pod for picket stop or picket restart. As with Docker's commands, the container keeps its files.
+func (s *Set) StopByHand(h *Pod, reason string, now time.Time) error {
+	return s.stopPod(h.Pod.UID, nil, pod.Stop{Reason: reason, KeepsLayers: s.leaveLayers(h)}, now, s.saveStopping)
+}
+
 // StopForUpdate stops an available pod in its host's turn. It fails if the record cannot be saved: a restarted agent would assume that the
 // pod stays, and end the turn.
 func (s *Set) StopForUpdate(uid types.UID, reason string, now time.Time) error {
@@ -181,6 +193,9 @@ func (s *Set) stopPod(uid types.UID, grace *int64, stop pod.Stop, now time.Time,
 	}
 	if !stop.NotBefore.IsZero() && h.waitingSince.IsZero() {
 		h.waitingSince = now
+	}
+	if h.Stop == nil && !h.Warm {
+		delete(s.LastStops, Owner(h.Pod))
 	}
 	h.Record = record
 	s.Publish(h)

@@ -8,6 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/exits"
 	"github.com/picketd/picket/internal/sys/chans"
 )
 
@@ -15,6 +16,7 @@ import (
 type report struct {
 	status    *corev1.PodStatus
 	prepared  *preparedness // of a warm pod
+	lastStop  exits.Outcome // of a container that did not stop cleanly
 	exited    bool          // its last process has exited
 	cleanedUp bool          // its clean-up is done
 }
@@ -54,6 +56,7 @@ func (s *Set) reportTo(c *pod.Config) {
 	c.OnPrepared = func(uid string, prepared bool, trouble string) {
 		s.reports.add(uid, func(r *report) { r.prepared = &preparedness{prepared, trouble} })
 	}
+	c.OnUncleanStop = func(uid string, o exits.Outcome) { s.reports.add(uid, func(r *report) { r.lastStop = o }) }
 	c.OnEnded = func(uid string) { s.reports.add(uid, func(r *report) { r.exited = true }) }
 	c.OnGone = func(uid string) { s.reports.add(uid, func(r *report) { r.cleanedUp = true }) }
 }
@@ -74,6 +77,9 @@ func (s *Set) ApplyReports(now time.Time) (owners []types.NamespacedName) {
 
 func (s *Set) applyReport(h *Pod, r report, now time.Time) {
 	h.exited = h.exited || r.exited
+	if r.lastStop.IsUncleanStop() {
+		s.LastStops[Owner(h.Pod)] = r.lastStop
+	}
 	if r.prepared != nil && h.Warm && !h.Dropped {
 		switch {
 		case r.prepared.problem == "":

@@ -216,6 +216,7 @@ func (m *Manager) forgetWhenGone(name types.NamespacedName, d *specs.Entry) {
 	if !m.progress.ReportedElsewhere(d) {
 		delete(m.specs.Entries, name)
 		delete(m.progress.Excluded, name)
+		delete(m.localPods.Pods.LastStops, name)
 		m.progress.OtherPods.Forget(name)
 		if err := errors.Join(m.saveMemory(name, d, state.Memory{}), m.State.DeleteEvidence(name.String())); err != nil {
 			m.Log.Warn("cannot remove the rollout state of a deleted DaemonSet", "daemonset", name, "error", err)
