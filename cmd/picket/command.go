@@ -15,6 +15,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/cmd/picket/internal/createcmd"
 	"github.com/picketd/picket/cmd/picket/internal/datacmd"
+	"github.com/picketd/picket/cmd/picket/internal/hostcmd"
 	"github.com/picketd/picket/cmd/picket/internal/jobcmd"
 	"github.com/picketd/picket/cmd/picket/internal/joincmd"
 	"github.com/picketd/picket/cmd/picket/internal/kubectlcmd"
@@ -22,6 +23,7 @@ import (
 	"github.com/picketd/picket/cmd/picket/internal/plancmd"
 	"github.com/picketd/picket/cmd/picket/internal/protectcmd"
 	"github.com/picketd/picket/cmd/picket/internal/statuscmd"
+	"github.com/picketd/picket/internal/protocol/stopped"
 )
 
 // removedCommands lists the kubectl commands that picket removes, by parent command: the commands for kubeconfig contexts and preferences
@@ -93,11 +95,16 @@ func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams generi
 	kubectlcmd.PauseDaemonSets(root, f)
 	kubectlcmd.ExtendRolloutHistory(f)
 	kubectlcmd.ReplaceUndoWarning(root, f, streams)
+	for _, action := range []stopped.Action{stopped.ActionStop, stopped.ActionStart, stopped.ActionRestart} {
+		root.AddCommand(hostcmd.NewActionCommand(action, f, conn, streams))
+	}
+	hostcmd.ExtendLogs(root, f, conn, streams)
 	cli.AddNodeLogs(root, f, streams.Out)
 	root.AddCommand(statuscmd.NewSupportBundleCommand(f, streams, version), statuscmd.NewHistoryCommand(f, streams))
 	kubectlcmd.AddFastList(root, f, streams.Out)
 	kubectlcmd.FailEndedWatches(root)
 	kubectlcmd.FailIncompleteCopies(root, f, streams)
+	hostcmd.AddHostFlags(root, f, conn, streams)
 	kubectlcmd.AddRolloutProgress(root, f, streams.ErrOut)
 	manifests := checkcmd.AddManifestCheck(root, streams)
 	checkcmd.RefuseLostText(root)
@@ -122,6 +129,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Set up a fleet:", "init join token protect config"},
 	{"Deploy DaemonSets:", "check apply create diff edit replace patch set delete prune rollout label annotate image"},
 	{"Inspect and troubleshoot:", "status why history dashboard get describe events logs top wait explain cluster-info support-bundle"},
+	{"Control a daemon on a host:", "stop start restart"},
 	{"Access containers:", "exec cp attach port-forward debug run"},
 	{"Manage hosts:", "each cordon uncordon drain taint reboot leave reset admit"},
 	{"Maintain the fleet:", "pki backup restore recover finish-upgrade"},

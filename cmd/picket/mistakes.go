@@ -16,11 +16,8 @@ import (
 
 // adviceForWords replaces cobra's suggestions, which only compare spellings.
 var adviceForWords = map[string]string{
-	"restart":   "To restart a daemon on all hosts, run: picket rollout restart ds/NAME",
 	"rollback":  "To return to the previous revision, run: picket rollout undo ds/NAME",
 	"undo":      "To return to the previous revision, run: picket rollout undo ds/NAME",
-	"start":     "To start a daemon, run: picket apply -f FILE",
-	"stop":      `To remove a daemon, run: picket delete ds/NAME. To stop it for a while, see "Common tasks" in the manual`,
 	"rm":        "To remove a daemon, run: picket delete ds/NAME",
 	"ps":        "To list the pods of all hosts, run: picket get pods -o wide",
 	"uninstall": "To remove a daemon, run: picket delete ds/NAME. To remove picket from a host, see: picketd uninstall --help",

@@ -102,7 +102,7 @@ func (f *fleet) deploy() {
 // webRuns waits until the pod of web runs and has its Secret.
 func (f *fleet) webRuns() {
 	f.t.Helper()
-	f.until("picket exec daemonset/web -- cat /login/value", f.password)
+	f.until("picket exec daemonset/web --host host-07 -- cat /login/value", f.password)
 }
 
 var exampleAddress = regexp.MustCompile(`\b10\.0\.0\.(\d)\b`)

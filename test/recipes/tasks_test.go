@@ -13,7 +13,7 @@ const (
 	someHosts      = "Run a daemon on some hosts only"
 	changePassword = "Change a password"
 	passwordStore  = "Use passwords from Vault or a similar store"
-	stopDaemon     = "Stop a daemon for an hour"
+	stopHost       = "Stop all daemons of a host"
 	besideDocker   = "Run picket on a host that has Docker"
 	withoutTLS     = "Pull from a registry without TLS"
 	privateImage   = "Use a private image in a compose file"
@@ -24,14 +24,15 @@ var taskSections = []place{
 	{tasksPage, someHosts},
 	{tasksPage, changePassword},
 	{tasksPage, passwordStore},
-	{tasksPage, stopDaemon},
+	{tasksPage, stopHost},
 	{tasksPage, besideDocker},
 	{tasksPage, withoutTLS},
 	{tasksPage, privateImage},
 	{tasksPage, newAddresses},
 }
 
-// commonTasks runs the page in a fleet that is at first not protected. test/networks has hosts with Docker and with new addresses.
+// commonTasks runs the page in a fleet that is at first not protected. test/networks has hosts with Docker and with new addresses, and
+// package packaging runs the sections about one daemon on one host.
 func commonTasks(r *reader) {
 	r.run(r.task(someHosts, "label node") + " && " + r.task(someHosts, "--node-selector"))
 	r.runsOn("db-agent", "host-07")
@@ -45,10 +46,6 @@ func commonTasks(r *reader) {
 	r.run(strings.Replace(r.task(changePassword, "create secret"), "PASSWORD", "first", 1))
 	r.until("picket exec ds/web -- cat /login/password", "first")
 	r.run(r.task(changePassword, "rollout restart") + " && picket rollout status ds/web")
-	r.run(r.task(stopDaemon, `"stopped"`))
-	r.runsOn("web", "")
-	r.run(r.task(stopDaemon, "rollout undo"))
-	r.runsOn("web", "host-01 host-02 host-07")
 
 	r.run("picket annotate ds/web picket.io/wave-soak=2s && " + r.task(changePassword, "picket protect"))
 	fromStore := r.task(passwordStore, "vault kv") + r.task(passwordStore, "create secret")
@@ -58,7 +55,7 @@ func commonTasks(r *reader) {
 	r.write("bin/vault", "#!/bin/sh\nprintf second\n")
 	r.run(fromStore)
 	r.contains(r.run("picket exec ds/web -- cat /login/password && picket history ds/web"), "second", "login")
-	r.stopProtectedDaemon()
+	r.stopDaemonsOfHost()
 
 	r.write("login.yaml", original)
 	r.run("picket apply -f login.yaml --wait")
@@ -81,28 +78,11 @@ func (r *reader) runsOn(daemon, hosts string) {
 	r.run("picket rollout status ds/" + daemon)
 }
 
-func (r *reader) stopProtectedDaemon() {
-	const all = "host-01 host-02 host-07"
-	undo := r.task(stopDaemon, "rollout undo")
-	r.run(r.task(stopDaemon, `"stopped"`) + "\n" + r.task(stopDaemon, "promote"))
-	r.runsOn("web", "")
-	r.run(undo)
-	r.runsOn("web", all)
-
-	var excludeHost []string
-	for _, line := range []string{"--patch-file", "nodeAffinity", "NotIn"} {
-		excludeHost = append(excludeHost, r.task(stopDaemon, line))
-	}
-	r.used[usage(tasksPage, stopDaemon, "END")] = true
-	r.run(strings.Join(excludeHost, "\n") + "\nEND")
+func (r *reader) stopDaemonsOfHost() {
+	r.run(r.task(stopHost, "NoExecute"))
 	r.runsOn("web", "host-01 host-02")
-	r.run(undo)
-	r.runsOn("web", all)
-
-	r.run(r.task(stopDaemon, "NoExecute"))
-	r.runsOn("web", "host-01 host-02")
-	r.run(r.task(stopDaemon, "maintenance-"))
-	r.runsOn("web", all)
+	r.run(r.task(stopHost, "maintenance-"))
+	r.runsOn("web", "host-01 host-02 host-07")
 }
 
 // useRegistry pulls from the lab's registry under its own address. It has no TLS.

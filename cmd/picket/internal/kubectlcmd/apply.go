@@ -226,6 +226,9 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 		fmt.Fprintf(cli.Escaping(streams.ErrOut), "Warning: daemon set %q: %s\n", applied.Name, p.Message)
 	}
 	fmt.Fprint(streams.ErrOut, cli.EscapeControls(viewer.heldMessage))
+	if err == nil {
+		warnOfUncleanStops(f, applied.NamespacedName, streams.ErrOut)
+	}
 	if err == nil && !report.HasNoHosts(&viewer.lastObserved) && report.ConditionOf(&viewer.lastObserved, daemonset.ConditionUnstable).Type == "" {
 		return nil
 	}
@@ -249,6 +252,17 @@ func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied
 	}
 	limit := report.DescribeRestartLimit(&viewer.lastObserved, why.Failure, log)
 	return fmt.Errorf("%w%s%s%s", err, log, rolloutDetails(viewer.pods, why, &viewer.shown), limit)
+}
+
+// warnOfUncleanStops prints a warning if old pods have crashed or were killed while they stopped. That never fails an update.
+func warnOfUncleanStops(f cmdutil.Factory, name types.NamespacedName, out io.Writer) {
+	why, err := cli.DecodeWhy(cli.RequestWhy(context.Background(), f, name, true))
+	if err != nil {
+		return // the update has succeeded, and picket why shows the same
+	}
+	if message, command := report.DescribeUncleanStops(why); message != "" {
+		fmt.Fprintf(cli.Escaping(out), "Warning: daemon set %q: %s:\n    %s\n", name.Name, message, command)
+	}
 }
 
 // rolloutDetails returns further lines: one for each cause that the wait has not shown yet, or the next command if no host runs the daemon

@@ -38,7 +38,7 @@ func AddFastList(root *cobra.Command, f cmdutil.Factory, out io.Writer) {
 }
 
 // plainListFlags are the flags of get that only select rows and columns.
-var plainListFlags = []string{"all-namespaces", "chunk-size", "field-selector", "no-headers", "output", "selector"}
+var plainListFlags = []string{"all-namespaces", "chunk-size", "field-selector", "host", "no-headers", "output", "selector"}
 
 // isPlainList reports whether get prints a table of all objects of one kind.
 func isPlainList(cmd *cobra.Command, args []string) bool {

@@ -53,6 +53,7 @@ func printStatus(s *report.Status, out io.Writer) error {
 	if s.Unprotected {
 		fmt.Fprint(out, "The fleet is not protected. To try every update on one host first, run: picket protect\n\n")
 	}
+	printStopped(s.Stopped, out)
 	printNotes(s, out)
 	printChangedLabels(s.LabelsChanged, out)
 	printMisscheduled(s.Misscheduled, out)
@@ -106,6 +107,15 @@ func problemAboveNote(problems []report.Problem, d report.DaemonSetLine) int {
 	return slices.IndexFunc(problems, func(p report.Problem) bool {
 		return p.DaemonSet == d.Namespace+"/"+d.Name && !p.Consequence && !p.IsProgress()
 	})
+}
+
+func printStopped(list []report.Stopped, out io.Writer) {
+	for _, s := range list[:min(len(list), maxProblems)] {
+		fmt.Fprintf(out, "%s\n    %s\n\n", s, s.Command)
+	}
+	if more := len(list) - maxProblems; more > 0 {
+		fmt.Fprintf(out, "%d more stops are not shown. To list all, run: picket status -o yaml\n\n", more)
+	}
 }
 
 func printChangedLabels(list []report.ChangedLabels, out io.Writer) {
@@ -211,6 +221,10 @@ func printProgress(all []report.Problem, out io.Writer) {
 const troubleshootingURL = "https://github.com/picketd/picket/blob/main/docs/troubleshooting/README.md"
 
 func printProblems(s *report.Status, out io.Writer) error {
+	if s.OK && len(s.Stopped) > 0 {
+		_, err := fmt.Fprintln(out, "Daemons are stopped on some hosts. Nothing else is wrong.")
+		return err
+	}
 	if s.OK {
 		_, err := fmt.Fprintln(out, "Nothing is wrong.")
 		return err

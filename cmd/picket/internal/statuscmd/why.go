@@ -26,7 +26,7 @@ import (
 func NewWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	output := genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
-		Use:                   "why (NAME | daemonset/NAME | job/NAME [HOST])",
+		Use:                   "why (NAME | daemonset/NAME | job/NAME) [--host HOST]",
 		DisableFlagsInUseLine: true,
 		Short:                 "Explain the state of a DaemonSet or Job on each host",
 		Long: templates.LongDesc(`
@@ -41,16 +41,22 @@ func NewWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 			If hosts have an override (picket.io/overrides), the column OVERRIDE shows its number, and its name or selector.
 			"labels changed" marks a pod that was created for other node labels.
 
+			With --host, it shows the daemon on that host, as systemctl status does: the state and since when, the revision, the last
+			exits, and the last lines of the log.
+
 			In a fleet of more than 40 hosts, hosts in the same state are grouped in one line. Use -o wide to list each host.
 
 			For a Job, hosts with the same state, exit code and reason are always grouped. For each group that has failed, the output ends
-			with the last log line of one host. Use -o wide to list each host with its pod, or pass a HOST to see only that host.`),
+			with the last log line of one host. Use -o wide to list each host with its pod, or --host to see only that host.`),
 		Example: templates.Examples(`
 			# Explain the rollout of the DaemonSet web
 			picket why ds/web
 
+			# Show the state, the last exits and the last lines of web on host-03
+			picket why ds/web --host host-03
+
 			# Explain why the Job kernel has failed on host-03
-			picket why job/kernel host-03
+			picket why job/kernel --host host-03
 
 			# List the hosts that are not up to date
 			picket why web -o jsonpath='{range .hosts[?(@.current==false)]}{.host}{"\n"}{end}'`),
@@ -60,13 +66,18 @@ func NewWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra
 		},
 	}
 	cli.AddWideOutput(cmd, output)
+	cli.AddHostFlag(cmd, f, "Show only this host, with the last exits and the last lines of its daemon.")
 	return cmd
 }
 
 // runWhy explains the object that the arguments name. A name without a type means the DaemonSet or, if there is none, the Job.
 func runWhy(cmd *cobra.Command, f cmdutil.Factory, args []string, output *genericclioptions.PrintFlags, out io.Writer) error {
-	ctx, host := cmd.Context(), ""
-	if last := len(args) - 1; last > 0 {
+	ctx := cmd.Context()
+	host, err := cli.HostFlag(cmd)
+	if err != nil {
+		return err
+	}
+	if last := len(args) - 1; last > 0 && host == "" {
 		if parts := strings.Split(strings.Join(args[:last], "/"), "/"); len(parts) == 2 && cli.WorkloadTypes[parts[0]] == cli.TypeJob {
 			args, host = args[:last], args[last]
 		}
@@ -78,9 +89,13 @@ func runWhy(cmd *cobra.Command, f cmdutil.Factory, args []string, output *generi
 	if kind == cli.TypeJob {
 		return suggestOthers(ctx, f, name, explainJob(ctx, f, name, host, output, out))
 	}
-	err = explainDaemonSet(ctx, f, name, output, out)
-	if kind == "" && apierrors.IsNotFound(err) {
-		if jobErr := explainJob(ctx, f, name, "", output, out); !apierrors.IsNotFound(jobErr) {
+	if host == "" {
+		err = explainDaemonSet(ctx, f, name, output, out)
+	} else {
+		err = explainDaemon(ctx, f, name, host, output, out)
+	}
+	if kind == "" && apierrors.IsNotFound(err) && !cli.IsUnknownHost(err) {
+		if jobErr := explainJob(ctx, f, name, host, output, out); !apierrors.IsNotFound(jobErr) {
 			return jobErr
 		}
 	}
@@ -112,7 +127,7 @@ func explainDaemonSet(ctx context.Context, f cmdutil.Factory, name types.Namespa
 func suggestOthers(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, err error) error {
 	var status *apierrors.StatusError
 	client, clientErr := f.KubernetesClientSet()
-	if clientErr != nil || !errors.As(err, &status) || !apierrors.IsNotFound(status) {
+	if clientErr != nil || !errors.As(err, &status) || !apierrors.IsNotFound(status) || cli.IsUnknownHost(err) {
 		return err
 	}
 	suggest := func(kind, alias, namespace string) {

@@ -40,6 +40,9 @@ func printWhyNotes(ctx context.Context, f cmdutil.Factory, why *whyinfo.Why, out
 	if text := report.DescribeComparisons(cli.FetchComparisons(ctx, f, why)); text != "" {
 		fmt.Fprintf(out, "\n%s\n", text)
 	}
+	if message, command := report.DescribeUncleanStops(why); message != "" {
+		fmt.Fprintf(out, "\nUnclean stop: %s:\n    %s\n", message, command)
+	}
 	if c := report.ConditionOf(ds, failure.ConditionAtRisk); c.Message != "" {
 		fmt.Fprintf(out, "\nAt risk: %s\n", c.Message)
 	}

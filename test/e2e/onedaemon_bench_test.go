@@ -1,0 +1,45 @@
+//go:build realhost
+
+package e2e
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/picketd/picket/runtime/runtimetest"
+	"github.com/picketd/picket/scripts/lab"
+)
+
+// BenchmarkOneDaemon measures commands about the daemon of a plain host, from a door. The daemon runs on all hosts of the fleet.
+func BenchmarkOneDaemon(b *testing.B) {
+	for _, hosts := range []int{3, 100} {
+		b.Run(fmt.Sprint(hosts, " hosts"), func(b *testing.B) {
+			f := newRealFleet(b, 1, hosts-1, lab.Options{NoDoor: func(i int) bool { return i >= 2 }})
+			f.Timeout = 10 * time.Minute
+			for batch := range slices.Chunk(f.Hosts[1:], 10) {
+				f.Boot(batch...)
+			}
+			door, host := f.Hosts[0], f.Hosts[hosts-1].Name
+			f.Until("all hosts are Ready", func() bool { return f.ready(f.Hosts[:1], hosts) })
+			f.Run(door, "", "create", "daemonset", "web", "--net=host", "busybox", "sh", "-c", "trap exit TERM; echo hello; sleep 1d & wait")
+			f.Run(door, "", "rollout", "status", "ds/web")
+
+			took := map[string][]time.Duration{}
+			for b.Loop() {
+				for _, command := range []string{"logs", "why", "stop", "start"} {
+					time.Sleep(2 * time.Second) // the other hosts share this machine, and process the last command
+					began := time.Now()
+					f.Run(door, "", command, "ds/web", "--host", host)
+					took[command] = append(took[command], time.Since(began))
+				}
+			}
+
+			b.ReportMetric(0, "ns/op")
+			for command, times := range took {
+				b.ReportMetric(float64(runtimetest.Median(times).Microseconds())/1000, command+"-ms")
+			}
+		})
+	}
+}
