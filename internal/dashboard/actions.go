@@ -20,6 +20,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
+	"github.com/picketd/picket/internal/protocol/stopped"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -30,6 +31,7 @@ type actionRequest struct {
 	Action    string `json:"action"`
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
+	Host      string `json:"host"` // only for hostActions
 	Sure      bool   `json:"sure"`
 	Exactly   string `json:"exactly"`
 }
@@ -210,6 +212,9 @@ func (u user) handleAction(r *http.Request) (any, error) {
 	}
 	namespace, name, err := parseObjectName(url.Values{"namespace": {o.Namespace}, "name": {o.Name}})
 	a, known := actions[o.Action]
+	if o.Host != "" {
+		a, known = actionOnHost(stopped.Action(o.Action), o.Host)
+	}
 	switch {
 	case err != nil:
 		return nil, err

@@ -37,6 +37,11 @@ func notesOf(status *report.Status) []note {
 		}
 		notes = append(notes, note{Message: rebooting, Times: deadlines})
 	}
+	for _, s := range status.Stopped {
+		var since times
+		since.add(s.Since.Time)
+		notes = append(notes, note{Message: s.String(), Command: s.Command, Times: since})
+	}
 	for _, d := range status.DaemonSets {
 		if d.Message != "" && !report.IsNote(d.Rollout) {
 			notes = append(notes, note{Message: d.Namespace + "/" + d.Name + ": " + d.Message, Command: d.Command})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/picketd/picket/internal/protocol/stopped"
 	"github.com/picketd/picket/internal/testkit/fleetlimit"
 	"github.com/picketd/picket/scripts/lab"
 )
@@ -27,7 +28,8 @@ spec:
       - {name: web, image: busybox, imagePullPolicy: IfNotPresent, command: [sh, -c, "trap 'exit 0' TERM; echo version VERSION; while true; do sleep 0.1; done"]}
 `
 
-// Real hosts: an update is followed through its waves, a user lets it go on, another update is rolled back, and a host is lost.
+// Real hosts: an update is followed through its waves, a user lets it go on, another update is rolled back, a daemon is
+// stopped on one host, and a host is lost.
 func TestRealDashboard(t *testing.T) {
 	fleetlimit.Hold(t)
 	l, err := lab.New("", 4, lab.Options{})
@@ -103,6 +105,24 @@ func TestRealDashboard(t *testing.T) {
 	b.hasText(".badge", "Complete")
 	b.look("#/")
 	b.reads("Nothing is wrong")
+
+	onHost := func(verb string) {
+		b.look("#/daemonset/default/web")
+		button := `document.querySelector('[aria-label="` + verb + ` web on host-03"]')`
+		b.until(button)
+		b.script(button + ".click()")
+		b.confirm()
+		b.reads("daemonset.apps/web " + stopped.Action(strings.ToLower(verb)).Past() + " on host-03")
+		b.press("Close")
+		b.look("#/")
+	}
+	onHost("Stop")
+	b.reads("Daemons are stopped on some hosts", "default/web on host-03: stopped by root@host-01 since")
+	shows("3", "available")
+	onHost("Start")
+	b.reads("Nothing is wrong")
+	onHost("Restart")
+	shows("4", "available")
 
 	began := time.Now()
 	if err := l.Hosts[3].Crash(); err != nil {

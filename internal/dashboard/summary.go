@@ -24,6 +24,7 @@ type summary struct {
 	Hosts    report.HostCounts `json:"hosts"`
 	Problems []problem         `json:"problems"`
 	Jobs     []report.JobLine  `json:"jobs,omitempty"`
+	HasStops bool              `json:"hasStops,omitempty"` // a user has stopped a daemon on some host
 	Notes    []note            `json:"notes"`
 }
 
@@ -91,7 +92,10 @@ func (w *watcher) summarize(ctx context.Context, status *report.Status) *summary
 			f.leadWithCause(&problems[i])
 		}
 	}
-	return &summary{Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Problems: problems, Jobs: orderJobs(status.Jobs), Notes: notesOf(status)}
+	return &summary{
+		Fleet: w.fleet, OK: len(problems) == 0, Hosts: status.Hosts, Problems: problems, Jobs: orderJobs(status.Jobs),
+		HasStops: len(status.Stopped) > 0, Notes: notesOf(status),
+	}
 }
 
 // appendProblems appends problems with their cached diagnoses. If the cache is stale, it starts to refresh it.

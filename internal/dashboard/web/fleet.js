@@ -75,6 +75,7 @@ function headline() {
   if (fleet.old) return ["old", ["Not connected for ", age(fleet.old.toISOString())]];
   if (!fleet.sum.ok) return ["wrong", count(fleet.sum.problems.length, "problem")];
   if (fleet.sets.some((s) => s.cells.includes(" "))) return ["", "Loading…"];
+  if (busy === 0 && fleet.sum.hasStops) return ["busy", "Daemons are stopped on some hosts"];
   return busy > 0 ? ["busy", `${count(busy, "rollout")} in progress`] : ["well", "Nothing is wrong"];
 }
 

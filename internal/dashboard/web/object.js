@@ -1,6 +1,7 @@
 // The pages of one host, daemon set or pod, and the parts that all pages share.
 
 import { h, show } from "./dom.js";
+import { hostActions } from "./hostactions.js";
 import { ask, fleet } from "./live.js";
 import { LogView } from "./log.js";
 import { command } from "./problems.js";
@@ -190,13 +191,14 @@ export const mark = (letter) => h("span", { class: `mark cell-${letter === " " ?
 const stateName = ({ state }) => (state === "Silent" ? "Unreachable" : state);
 
 function hostTable(hosts, overrides, namespace, key, times) {
-  return table(["Host", "Pod", "Revision", ...(overrides ? ["Override"] : []), "State", "Since", "Message"], hosts.map((w) => ({
+  return table(["Host", "Pod", "Revision", ...(overrides ? ["Override"] : []), "State", "Since", "Message", "Actions"], hosts.map((w) => ({
     key: w.host,
     class: w.placed || w.pod ? "" : "quiet",
     cells: [
       [mark(letterAt(key, w.host)), " ", h("a", { href: hostLink(w.host) }, w.host)], w.pod && h("a", { href: podLink(namespace, w.pod) }, w.pod),
       w.revisionHash && `${w.revision || w.revisionHash}${w.current ? "" : " (old)"}`, ...(overrides ? [overrides[w.host]] : []),
       stateName(w), w.since && age(w.since), withTimes(w.message, times) || (!w.placed && w.by),
+      hostActions(namespace, key.split("/")[1], w),
     ],
   })));
 }
@@ -235,7 +237,8 @@ export function podView(main, namespace, name) {
     log ??= new LogView(namespace, name, [...(pod.spec.containers ?? []), ...(pod.spec.initContainers ?? [])].map((c) => c.name));
     log.update(all);
     return [
-      top(name, badge((ready || succeeded) && !why ? "good" : "bad", state, why), button("delete", "Delete", namespace, name),
+      top(name, badge((ready || succeeded) && !why ? "good" : "bad", state, why),
+        [owner?.kind === "DaemonSet" && hostActions(namespace, owner.name, { host, pod: name }), button("delete", "Delete", namespace, name)],
         [owner ? h("a", { href: (owner.kind === "Job" ? jobLink : setLink)(`${namespace}/${owner.name}`) }, nameOf(`${namespace}/${owner.name}`)) : namespace, host && h("a", { href: hostLink(host) }, host)].filter(Boolean)),
       facts([["IP address", pod.status.podIP], ["Started", pod.status.startTime && ago(pod.status.startTime)], ["Usage", usageOf(usage)]]),
       h("section", {}, h("h2", {}, "Containers"), table(["Name", "State", "Restarts", "Image", "Last exit"], all.map((c) => ({

@@ -8,8 +8,8 @@ const dialog = document.getElementById("question");
 const send = (order) => ask("data/action", { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(order) });
 
 // question asks the user to confirm the action of a button, and then runs it. verb is the label of the button.
-export async function question({ action, namespace = "", name }, verb, done) {
-  const order = { action, namespace, name };
+export async function question({ action, namespace = "", name, host }, verb, done) {
+  const order = { action, namespace, name, host };
   try {
     const q = await send(order);
     tell(q.title, [h("p", {}, q.text), q.exactly && h("p", {}, h("strong", {}, q.exactly)), q.diff && diffView(q.diff), h("p", { class: "quiet" }, "Equivalent command: ", h("code", {}, q.command)), !q.allowed && h("p", { class: "refusal" }, `Permission denied: ${q.reason}.`)], q.allowed && (async () => {

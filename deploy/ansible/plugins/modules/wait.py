@@ -255,7 +255,7 @@ def unpruned(status: Json) -> List[str]:
 
 def left_behind(status: Json) -> List[str]:
     """Returns the warnings about hosts that do not run what the manifests say, although that is no problem of this run."""
-    notes = status.get("labelsChanged", []) + status.get("misscheduled", [])
+    notes = status.get("stopped", []) + status.get("labelsChanged", []) + status.get("misscheduled", [])
     warnings = ["\n".join(with_command(f"{note['daemonSet']} on {shortlist(note['hosts'])}: {note['message']}", note)) for note in notes]
     off = unreachable_hosts(status)
     if off:
