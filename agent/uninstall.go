@@ -205,7 +205,7 @@ func RemoveFiles(c Config) error {
 	}
 	pod.OpenExpiringLogs(&files, c.data().expiringLogsFile(), time.Time{}).Expire(time.Now())
 	own := []string{c.API.Socket, c.GeneratedStateKey(), c.data().expiringLogsFile(), c.data().podAPIKeys(), c.data().RenewedCert(), c.LogDir()}
-	own = append(own, c.renewedCopy(), c.data().snapshotsDir(), string(c.data().addressFile()))
+	own = append(own, c.renewedCopy(), c.data().snapshotsDir(), c.data().exitsDir(), string(c.data().addressFile()))
 	for _, name := range []string{"attach", "exec", "exits", "join", "pods", "verifiers"} {
 		own = append(own, filepath.Join(c.RunDir, name))
 	}

@@ -65,7 +65,7 @@ func TestOneDaemonOnOneHost(t *testing.T) {
 	untouched := d.door.Containers() + d.machines[1].Containers()
 	d.lookAndControl(d.door.Run)
 	d.lookAndControl(d.onLaptop)
-	d.lookAndControl(func(command string) string { return d.plain.Run(strings.Replace(command, " --host host-03", "", 1)) })
+	d.lookAndControl(d.onPlainHost)
 	d.matchOutput(d.onLaptop("picket logs ds/web"), "Using the pod on host-0")
 	d.checkStopWithoutDoor()
 	if now := d.door.Containers() + d.machines[1].Containers(); now != untouched {
@@ -74,11 +74,22 @@ func TestOneDaemonOnOneHost(t *testing.T) {
 
 	d.checkFriday()
 	d.checkAllHosts()
+
+	d.plain.Run("test -d /var/lib/picket/exits && apt-get purge -y picket && test ! -e /var/lib/picket/exits")
 }
 
 func (d oneDaemon) onLaptop(command string) string {
 	d.t.Helper()
 	return d.shell("export PICKET_KUBECONFIG=ben.kubeconfig; " + command)
+}
+
+// onPlainHost omits --host where the manual says that a host needs none.
+func (d oneDaemon) onPlainHost(command string) string {
+	d.t.Helper()
+	if !strings.HasPrefix(command, "picket why") && !strings.HasPrefix(command, "picket get") {
+		command = strings.Replace(command, " --host host-03", "", 1)
+	}
+	return d.plain.Run(command)
 }
 
 // task returns a command as docs/tasks.md prints it.
@@ -140,7 +151,7 @@ func (d oneDaemon) checkStopWithoutDoor() {
 	d.door.Run("picket status | grep 'picket start' | sh")
 	d.matchOutput(d.plain.Containers(), "RUNNING")
 	d.matchOutput(d.picket("history", "ds/web"), "ben .* stopped on host-03", "root@host-01 .* restarted on host-03")
-	d.matchOutput(d.plain.Run("journalctl -u picketd | grep audit"), `user=ben.*daemons/default/web/stop`)
+	d.matchOutput(d.plain.Run("picket logs node/host-03 | grep audit"), `user=ben.*daemons/default/web/stop`)
 }
 
 // checkFriday kills the daemon three times. An update and a reboot follow.
@@ -162,7 +173,7 @@ func (d oneDaemon) checkFriday() {
 	const killed = `exited with code 137 \(SIGKILL\)`
 	d.matchOutput(d.onLaptop(d.task(findCrash, "why")), `(?s)(`+killed+`.*){3}crashed with code 139.*the host is shutting down`)
 	d.matchOutput(d.onLaptop(d.task(findCrash, "logs")), killed+` <==\nstart 101 .*\n.*`+killed+` <==\nstart 102 .*\n.*`+killed+` <==\nstart 103 `)
-	d.matchOutput(d.plain.Run("journalctl -u picketd | grep -c 'default/web exited with code 137'"), `^3\s*$`)
+	d.matchOutput(d.plain.Run("picket logs node/host-03 | grep -c 'default/web exited with code 137'"), `^3\s*$`)
 }
 
 func (d oneDaemon) checkAllHosts() {
