@@ -77,7 +77,7 @@ func (m *Manager) Act(name types.NamespacedName, action stopped.Action, user str
 
 // checkSelected refuses a DaemonSet that does not exist, or that neither selects this host nor has a pod here.
 func (m *Manager) checkSelected(name types.NamespacedName) error {
-	if m.pods.ByOwner.HasActive(name) {
+	if m.pods.ByOwner.HasActive(name) && !daemonset.IsJob(name.Name) {
 		return nil
 	}
 	d := m.entryOf(name)
