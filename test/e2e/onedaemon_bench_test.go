@@ -5,11 +5,13 @@ package e2e
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/picketd/picket/runtime/runtimetest"
 	"github.com/picketd/picket/scripts/lab"
+	"github.com/picketd/picket/scripts/lab/labtest"
 )
 
 // BenchmarkOneDaemon measures commands about the daemon of a plain host, from a door. The daemon runs on all hosts of the fleet.
@@ -26,10 +28,15 @@ func BenchmarkOneDaemon(b *testing.B) {
 			f.Run(door, "", "create", "daemonset", "web", "--net=host", "busybox", "sh", "-c", "trap exit TERM; echo hello; sleep 1d & wait")
 			f.Run(door, "", "rollout", "status", "ds/web")
 
+			// Real hosts have processors of their own. Here, those that take no part in a command get only the idle time.
+			for _, other := range f.Hosts[1 : hosts-1] {
+				labtest.Exec(b, "chrt", "--all-tasks", "--idle", "--pid", "0", strconv.Itoa(other.PID()))
+			}
+
 			took := map[string][]time.Duration{}
 			for b.Loop() {
 				for _, command := range []string{"logs", "why", "stop", "start"} {
-					time.Sleep(2 * time.Second) // the other hosts share this machine, and process the last command
+					time.Sleep(time.Second) // the other hosts process the last command
 					began := time.Now()
 					f.Run(door, "", command, "ds/web", "--host", host)
 					took[command] = append(took[command], time.Since(began))
