@@ -128,7 +128,7 @@ func TestDashboardAfterARollback(t *testing.T) {
 	b.look("#/daemonset/default/web")
 	b.hasText(".badge", "Rolled back")
 	b.hasText(".failure", "Cause of the failure|"+cause+"|Last lines of the log on host-0001|starting|"+line)
-	b.hasText("[data-action]", "Accept|Pause|Restart")
+	b.hasText(".top [data-action]", "Accept|Pause|Restart")
 	b.holds("no wave is called done", `!document.body.innerText.includes("Done")`)
 	b.hasText(".revisions h3", "Revision 3 (current)|Revision 2 (failed)")
 	b.hasText(".revisions li:first-child .tools .quiet", "restored from revision 1")

@@ -79,7 +79,7 @@ func TestEverySectionHasATest(t *testing.T) {
 		}
 		for _, s := range sections {
 			tested := slices.ContainsFunc(slices.Concat(recipes, quickStartRecipes), func(r recipe) bool { return slices.Contains(r.sections, place{page, s.Heading}) })
-			if len(s.Commands) > 0 && !tested && !slices.Contains(setupSections, place{page, s.Heading}) {
+			if len(s.Commands) > 0 && !tested && !slices.Contains(slices.Concat(setupSections, oneDaemonSections), place{page, s.Heading}) {
 				t.Errorf("%s: no test runs the commands of %q: %q", page, s.Heading, s.Commands)
 			}
 		}

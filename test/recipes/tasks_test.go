@@ -31,8 +31,14 @@ var taskSections = []place{
 	{tasksPage, newAddresses},
 }
 
-// commonTasks runs the page in a fleet that is at first not protected. test/networks has hosts with Docker and with new addresses, and
-// package packaging runs the sections about one daemon on one host.
+// oneDaemonSections need machines that reboot, so TestOneDaemonOnOneHost in test/ansible runs them.
+var oneDaemonSections = []place{
+	{tasksPage, "Look at a daemon on one host"},
+	{tasksPage, "Stop, start or restart a daemon"},
+	{tasksPage, "Find out why a daemon has crashed"},
+}
+
+// commonTasks runs the page in a fleet that is at first not protected. test/networks has hosts with Docker and with new addresses.
 func commonTasks(r *reader) {
 	r.run(r.task(someHosts, "label node") + " && " + r.task(someHosts, "--node-selector"))
 	r.runsOn("db-agent", "host-07")
