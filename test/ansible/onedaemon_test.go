@@ -75,7 +75,7 @@ func TestOneDaemonOnOneHost(t *testing.T) {
 	d.checkFriday()
 	d.checkAllHosts()
 
-	d.plain.Run("test -d /var/lib/picket/exits && apt-get purge -y picket && test ! -e /var/lib/picket/exits")
+	d.plain.Run("test -d /var/lib/picket/exits && systemctl stop picketd && apt-get purge -y picket && test ! -e /var/lib/picket/exits")
 }
 
 func (d oneDaemon) onLaptop(command string) string {

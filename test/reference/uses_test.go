@@ -52,7 +52,7 @@ var notTraced = map[string]string{
 	`codes.go: "Code" + strconv.Itoa(int(c))`:              "it is a code of a newer release",
 	`codes.go: "None"`:                                     "it is the absence of a reason",
 	"job.go: CodeCompleted.String()":                       "it repeats the state of a container on another host",
-	"node.go: slices.Sorted(maps.Keys(n.Report.Problems))": "SetProblem takes a condition.Row, whose Type is a sink",
+	"node.go: slices.Sorted(maps.Keys(problems))": "SetProblem takes a condition.Row, whose Type is a sink",
 	`hostlabels.go: strings.Cut(spec, "=")`:                "it is a taint of the user",
 	"execute.go: action.Reason":                            "findReasons traces it, and asks the action for the type of its event",
 	"plan.go: finish.Reason":                               "it repeats the reason of a finished Job's condition",
