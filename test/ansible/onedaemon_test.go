@@ -75,7 +75,12 @@ func TestOneDaemonOnOneHost(t *testing.T) {
 	d.checkFriday()
 	d.checkAllHosts()
 
-	d.plain.Run("test -d /var/lib/picket/exits && systemctl stop picketd && apt-get purge -y picket && test ! -e /var/lib/picket/exits")
+	d.plain.Run("systemctl stop picketd")
+	for _, command := range []string{"logs", "why", "stop"} {
+		d.door.Eventually("picket " + command + " ds/web --host host-03 2>&1 | grep 'host-03 is unreachable. Try again when'")
+	}
+
+	d.plain.Run("test -d /var/lib/picket/exits && apt-get purge -y picket && test ! -e /var/lib/picket/exits")
 }
 
 func (d oneDaemon) onLaptop(command string) string {

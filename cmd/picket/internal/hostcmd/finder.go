@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
+	"github.com/picketd/picket/internal/spec/statusof"
 )
 
 // podWait is how long a command waits for the pod of a host that should have one, as just after an apply.
@@ -136,10 +137,23 @@ func (f finder) lookUp(ctx context.Context, client kubernetes.Interface, t targe
 			best = pod
 		}
 	}
+	if best != nil && !podutils.IsPodReady(best) && isUnreachable(ctx, client, host) {
+		return nil, fmt.Errorf("%s is unreachable. Try again when picket get nodes shows it as Ready. If it is up, run the command on %[1]s itself", host)
+	}
 	if best != nil && t.host == "" {
 		fmt.Fprintf(f.notices, "Using the pod on %s. To choose another host, add --host.\n", host)
 	}
 	return best, nil
+}
+
+// isUnreachable reports whether the fleet has lost contact with a host. The command's own request reports an error of this one.
+func isUnreachable(ctx context.Context, client kubernetes.Interface, host string) bool {
+	node, err := client.CoreV1().Nodes().Get(ctx, host, metav1.GetOptions{})
+	if err != nil {
+		return false
+	}
+	reason := statusof.Node(node, corev1.NodeReady).Reason
+	return reason == reasons.NodeStatusUnknown || reason == reasons.NodeDown
 }
 
 func (t target) owns(pod *corev1.Pod) bool {
