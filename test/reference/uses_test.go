@@ -47,16 +47,16 @@ var sinks = []struct{ path, typeName, field, use string }{
 
 // notTraced has the expressions at which the search for reasons stops, and why no reason is missed.
 var notTraced = map[string]string{
-	"blueprint_containers.go: reason":                      "it repeats the state of a container on another host",
-	"blueprint_containers.go: CodeCompleted.String()":      "it repeats the state of a container on another host",
-	`codes.go: "Code" + strconv.Itoa(int(c))`:              "it is a code of a newer release",
-	`codes.go: "None"`:                                     "it is the absence of a reason",
-	"job.go: CodeCompleted.String()":                       "it repeats the state of a container on another host",
-	"node.go: slices.Sorted(maps.Keys(problems))": "SetProblem takes a condition.Row, whose Type is a sink",
-	`hostlabels.go: strings.Cut(spec, "=")`:                "it is a taint of the user",
-	"execute.go: action.Reason":                            "findReasons traces it, and asks the action for the type of its event",
-	"plan.go: finish.Reason":                               "it repeats the reason of a finished Job's condition",
-	"store.go: c.Reason":                                   "it is a reason of the condition ImagesResolved",
+	"blueprint_containers.go: reason":                 "it repeats the state of a container on another host",
+	"blueprint_containers.go: CodeCompleted.String()": "it repeats the state of a container on another host",
+	`codes.go: "Code" + strconv.Itoa(int(c))`:         "it is a code of a newer release",
+	`codes.go: "None"`:                                "it is the absence of a reason",
+	"job.go: CodeCompleted.String()":                  "it repeats the state of a container on another host",
+	"node.go: slices.Sorted(maps.Keys(problems))":     "SetProblem takes a condition.Row, whose Type is a sink",
+	`hostlabels.go: strings.Cut(spec, "=")`:           "it is a taint of the user",
+	"execute.go: action.Reason":                       "findReasons traces it, and asks the action for the type of its event",
+	"plan.go: finish.Reason":                          "it repeats the reason of a finished Job's condition",
+	"store.go: c.Reason":                              "it is a reason of the condition ImagesResolved",
 }
 
 // constants returns the constants that can reach a variable, each with whether it is only the reason of Normal events. It fails the test

@@ -29,7 +29,9 @@ func (b whyBuilder) noHosts(hosts []whyinfo.Host) (message, command string) {
 		return "this DaemonSet matches only hosts that have not reported on it yet: " + Named(unreported), "picket describe node " + unreported[0]
 	}
 	if i := slices.IndexFunc(hosts, func(h whyinfo.Host) bool { return h.Stop != nil }); i >= 0 {
-		return "this DaemonSet runs on no host: it was " + hosts[i].Stop.String(), "picket start ds/" + b.ds.Name + inNamespace(b.ds) + " --all"
+		target := "ds/" + b.ds.Name + inNamespace(b.ds)
+		message = "this DaemonSet runs on no host: it was " + hosts[i].Stop.String() + ". To start it, run: picket start " + target + " --all"
+		return message, "picket why " + target + " -o wide"
 	}
 	// A taint is checked last: these hosts match otherwise, so they are the ones that the user meant.
 	tainted := slices.IndexFunc(b.statuses, b.isExcludedByTaint)
