@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
+	"k8s.io/utils/ptr"
 
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/protocol/stopped"
@@ -45,8 +46,17 @@ func HostFlag(cmd *cobra.Command) (string, error) {
 
 // IsUnknownHost reports whether an error says that the fleet has no such host.
 func IsUnknownHost(err error) bool {
+	missing, isNotFound := missingObject(err)
+	return isNotFound && missing.Kind == "nodes"
+}
+
+// missingObject returns what a NotFound error is about. That is zero for an unknown path.
+func missingObject(err error) (missing metav1.StatusDetails, isNotFound bool) {
 	status, ok := errors.AsType[*apierrors.StatusError](err)
-	return ok && apierrors.IsNotFound(err) && status.ErrStatus.Details != nil && status.ErrStatus.Details.Kind == "nodes"
+	if !ok || !apierrors.IsNotFound(err) {
+		return missing, false
+	}
+	return ptr.Deref(status.ErrStatus.Details, missing), true
 }
 
 // ErrOldRelease means that a host lacks the routes for single daemons.
@@ -54,8 +64,8 @@ var ErrOldRelease = errors.New("this needs a later release of picketd than 1.4.0
 
 // markOldRelease replaces the error of an agent that does not know a path.
 func markOldRelease(err error) error {
-	status, ok := errors.AsType[*apierrors.StatusError](err)
-	if ok && apierrors.IsNotFound(err) && (status.ErrStatus.Details == nil || status.ErrStatus.Details.Name == "") {
+	missing, isNotFound := missingObject(err)
+	if isNotFound && missing.Name == "" {
 		return ErrOldRelease
 	}
 	return err

@@ -56,12 +56,15 @@ func (f finder) parse(cmd *cobra.Command, argument string) (t target, ok bool, e
 		return t, false, err
 	}
 	alias, name, _ := strings.Cut(argument, "/")
-	t.kind, t.Name = cli.WorkloadTypes[alias], name
+	t.kind = cli.WorkloadTypes[alias]
+	t.Name = name
+	isWorkload := t.kind != "" && name != ""
+	isJobOnAnyHost := t.kind == cli.TypeJob && t.host == ""
 
 	switch {
-	case (t.kind == "" || name == "") && t.host != "":
+	case !isWorkload && t.host != "":
 		return t, false, cmdutil.UsageErrorf(cmd, "--host needs ds/NAME or job/NAME, not %q", argument)
-	case t.kind == "" || name == "", t.kind == cli.TypeJob && t.host == "":
+	case !isWorkload, isJobOnAnyHost:
 		return t, false, nil
 	}
 
@@ -121,7 +124,8 @@ func (f finder) lookUp(ctx context.Context, client kubernetes.Interface, t targe
 		if err != nil {
 			return nil, err
 		}
-		if host = bestHost(why); host == "" {
+		host = bestHost(why)
+		if host == "" {
 			return nil, nil
 		}
 	}

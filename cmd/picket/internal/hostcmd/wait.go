@@ -112,6 +112,7 @@ func isRunning(pod *corev1.Pod) bool {
 func isFailing(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses), func(c corev1.ContainerStatus) bool {
 		w := c.State.Waiting
-		return w != nil && w.Reason != "" && w.Reason != reasons.ContainerCreating && w.Reason != reasons.PodInitializing
+		startingReasons := []string{"", reasons.ContainerCreating, reasons.PodInitializing}
+		return w != nil && !slices.Contains(startingReasons, w.Reason)
 	})
 }
