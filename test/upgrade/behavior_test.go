@@ -30,7 +30,8 @@ const ownCA = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: kube-root-ca.cr
 type behavior struct {
 	exitCodes map[string]int
 	series    map[string]bool
-	accepted  map[string]bool // by manifest
+	outputs   map[string]string // explain a difference
+	accepted  map[string]bool   // by manifest
 }
 
 // recording is the behavior of a release, with the objects that were created to observe it.
@@ -108,10 +109,11 @@ func (f *fleet) hold(b build, step int) {
 }
 
 func (f *fleet) observe(h *lab.Host) behavior {
-	b := behavior{map[string]int{}, map[string]bool{}, map[string]bool{}}
+	b := behavior{exitCodes: map[string]int{}, series: map[string]bool{}, outputs: map[string]string{}, accepted: map[string]bool{}}
 	for _, command := range scripted {
 		cmd := h.Picket(f.T.Context(), strings.Fields(command)...)
-		_ = cmd.Run() // the exit code is the result
+		out, _ := cmd.CombinedOutput() // the exit code is the result
+		b.outputs[command] = string(out)
 		b.exitCodes[command] = cmd.ProcessState.ExitCode()
 	}
 	text, err := h.Metrics(f.T.Context())
@@ -144,7 +146,7 @@ func (b behavior) lacks(earlier behavior) error {
 	var found []string
 	for command, code := range earlier.exitCodes {
 		if now := b.exitCodes[command]; now != code && (now != 0 || strings.Contains(command, "missing")) {
-			found = append(found, fmt.Sprintf("picket %s exits with %d, not %d", command, now, code))
+			found = append(found, fmt.Sprintf("picket %s exits with %d, not %d:\n%s", command, now, code, b.outputs[command]))
 		}
 	}
 	for series := range earlier.series {

@@ -56,6 +56,7 @@ type Env struct {
 	KnownLevel     uint             // the highest fleet level that this agent supports
 	OutdatedReason string           // why this agent plans nothing; "" if it supports the fleet level
 	Hold           *fleetlevel.Hold // set while this agent waits for the upgrade of other hosts
+	HoldEnded      time.Time        // zero if this agent has had no hold
 	RemovedReason  string           // why this host is not in the fleet, "" when it is
 	// Behind has the keys of the objects whose last version this host has lost. They are not re-signed, and their pods stay as they are.
 	Behind map[string]bool

@@ -13,6 +13,7 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/runtime/runtimetest"
 )
 
 // earlyLevel is that of a release that cannot run beside this one. Package upgrade tests the real programs of such releases.
@@ -61,6 +62,43 @@ func TestUpgradedHostsWaitForTheLastOne(t *testing.T) {
 
 		one.Apply(agenttest.WebOf("busybox:2", ""))
 		f.RollsOut(time.Minute, "busybox:2", 1)
+	})
+}
+
+// The first release stored no digests. A door without the pod must not take the tag for one that no host runs.
+func TestAnUpgradeNeedsNoRegistryForThePodOfAnotherHost(t *testing.T) {
+	agenttest.WithFleetAt(t, earlyLevel, 2, func(t *testing.T, f *agenttest.Fleet) {
+		one, two := f.Hosts[0], f.Hosts[1]
+		var registry runtimetest.Tags
+		digest := registry.Move("busybox", "1")
+		for _, h := range f.Hosts {
+			h.Fake.UseTags(&registry)
+			h.Fake.SetPresent("busybox", digest)
+		}
+		one.Apply(agenttest.WebOf("busybox", "nodeName: host-02"))
+		f.Within(time.Minute, "web runs", one.RolledOut)
+		one.After(time.Minute)
+
+		two.Becomes(earlyLevel)
+		one.After(time.Minute)
+		f.Must(one.Do(func() error {
+			hold := one.Loop.Hold
+			one.Loop.Hold = nil
+			one.Loop.Tags.WriteImages(agenttest.Web, 1, objects.Images{}, "picketd")
+			one.Loop.Hold = hold
+			return nil
+		}))
+
+		registry.SetAway(true)
+		one.Becomes(fleetlevel.Known)
+		one.After(10 * time.Second)
+		two.Becomes(fleetlevel.Known)
+		awaitEndOfHold(f)
+
+		one.After(time.Minute)
+		if why := one.Why().Rollout; why.State != reasons.Complete {
+			t.Errorf("picket why shows: %s", why.Message)
+		}
 	})
 }
 

@@ -166,6 +166,10 @@ func (r tagResolver) unpullableDigests(h imageHistory) map[string]string {
 
 // mayAsk reports whether this door need not wait for another host, which may know the digests. The first host of a fleet has none to wait for.
 func (r tagResolver) mayAsk(now time.Time) bool {
+	// Hosts report no pods during a hold. Until they have done so, a revision that runs looks like a new one.
+	if now.Before(r.manager.HoldEnded.Add(resolveAfter)) && len(r.runningDigests()) == 0 {
+		return false
+	}
 	return r.isSyncedOrOnlyMember() || now.Sub(r.manager.StartedAt) >= cluster.SyncTimeout
 }
 

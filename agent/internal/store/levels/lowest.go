@@ -47,6 +47,7 @@ func (m *Manager) ReviewHold() {
 		m.Warn(reasons.UpgradeIncomplete, fmt.Errorf("this host applies no changes, and its containers keep running, because %s", m.Hold))
 	case wasHeld && m.Hold == nil:
 		m.Log.Info("all hosts are upgraded; this host applies changes again")
+		m.HoldEnded = m.Now()
 		m.resume()
 	}
 }
