@@ -155,6 +155,8 @@ type shapedFleet struct {
 	health   map[string]string // the last sample of each host
 	unready  sync.Map          // by container ID
 	messages []string          // of picket status and picket why, since the change
+
+	onSettings func(h *agenttest.FleetHost, settings string) // called each second for each running daemon; may be nil
 }
 
 func withShape(t *testing.T, shape string, test func(*shapedFleet)) {
@@ -263,6 +265,9 @@ func (f *shapedFleet) act(h *agenttest.FleetHost, c runtime.ContainerStatus) {
 			password, _ := os.ReadFile(filepath.Join(m.Source, "password"))
 			settings += " " + string(password)
 		}
+	}
+	if f.onSettings != nil {
+		f.onSettings(h, settings)
 	}
 
 	if !strings.Contains(settings, "mute") {

@@ -79,8 +79,8 @@ func (p *planner) retainPlacement() *appsv1.DaemonSet {
 	}
 	r := p.view.revisionNamed(revision)
 	switch {
-	case r == nil && p.anyOther(func(s *Status) bool { return s.Code == CodeRemoval }):
-		revision = p.goodRevision() // the host has joined during the update
+	case r == nil && p.isRemovalPending():
+		revision = p.goodRevision() // the host has joined during the update, or has had its daemon stopped
 	case r != nil && revisionmeta.IsFailedRevision(ds, r) && p.earlierRevisionHere() == "":
 		return ds // only a failed update has placed the pod here
 	}
@@ -89,6 +89,12 @@ func (p *planner) retainPlacement() *appsv1.DaemonSet {
 		return earlier
 	}
 	return ds
+}
+
+// isRemovalPending reports whether the update has yet to remove pods.
+func (p *planner) isRemovalPending() bool {
+	isHeld := protect.PlacementOf(p.view.DaemonSet.Annotations).Removes != ""
+	return isHeld || p.anyOther(func(s *Status) bool { return s.Code == CodeRemoval })
 }
 
 func (p *planner) anyOther(match func(*Status) bool) bool {

@@ -167,8 +167,8 @@ func (w PeerStatus) Peer(revision string) Peer {
 	hasRevision := s.Revision == revision
 	isUpdated := s.Updated && hasRevision
 	hasOldPod := s.HasPod && !isUpdated
-	AwaitsFirstPod := s.AwaitsFirstPod()
-	needsPod := hasOldPod || AwaitsFirstPod
+	awaitsFirstPod := s.AwaitsFirstPod()
+	needsPod := hasOldPod || awaitsFirstPod
 	// A status without a pod names no revision.
 	mayHaveRevision := hasRevision || !s.HasPod
 	return Peer{
@@ -191,7 +191,7 @@ func (w PeerStatus) Peer(revision string) Peer {
 		SteppedAside: s.hasSteppedAside(),
 		Failed:       w.Failed,
 		failing:      s.Placed && s.Updated && s.Verdict.isFailure(),
-		absent:       AwaitsFirstPod,
+		absent:       awaitsFirstPod,
 	}
 }
 

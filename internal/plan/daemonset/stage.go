@@ -93,13 +93,15 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 
 	wave, open := s.currentWave()
 	isRemainingGate := func(home uint) bool { return home >= wave && waves[home-1].isGate() }
-	next := s.Waves  // the first wave that must not be skipped
-	pending := false // a host that counts still needs the update
-	soaking := false // a host that counts has a pod of this version in its soak time
+	next := s.Waves   // the first wave that must not be skipped
+	pending := false  // a host that counts still needs the update
+	soaking := false  // a host that counts has a pod of this version in its soak time
+	hasHosts := false // the DaemonSet is placed on a member
 	for _, node := range t.View.sortedNames() {
 		p := t.peerOrSelf(node, self)
 		staysOff := t.onlyCanaries && t.wasOffBefore(node)
 		counts := t.View.isCounted(node) && !staysOff
+		hasHosts = hasHosts || (p.Placed && t.isMember(node))
 
 		// A wave with a soak time or Hold is not skipped because its hosts have no old pod.
 		countsAsPlaced := counts && p.Placed
@@ -131,6 +133,9 @@ func (t Turn) nextStage(self Peer, waves []Wave, ran bool) (number uint, ok bool
 
 	isAwaited := t.protected && (open || (s.Number == 0 && soaking))
 	switch {
+	case !hasHosts && !s.IsReleased():
+		// No host can try the revision, as after picket stop --all. The update keeps its waves for the hosts that return.
+		return 0, false
 	case s.Number > 0 && t.isFinished(self) && t.othersFinished():
 		// The update is over on all hosts, including excluded and reaped hosts. Hosts that join later wait for no wave.
 		return stageOpening(s.Waves), true

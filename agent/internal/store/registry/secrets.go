@@ -12,6 +12,7 @@ import (
 	"github.com/picketd/picket/cluster"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
@@ -92,7 +93,8 @@ func (m *Manager) WithdrawDeleted(w cache.Write) error {
 // isWatchOver reports whether the update has ended so long ago that no pod can fail it any more.
 func (m *Manager) isWatchOver(d *specs.Entry) bool {
 	name, current := nameOf(d.Object), specs.CurrentRevision(d.Revisions)
-	if m.keepsDefaults(d) || d.Failure() != nil {
+	awaitsHosts := d.Judgment.Current.State == verdict.NoHosts && !m.hasPassed(d)
+	if m.keepsDefaults(d) || awaitsHosts || d.Failure() != nil {
 		delete(m.updateEnds, name)
 		return false
 	}
