@@ -121,6 +121,7 @@ type modelSequence struct {
 	slowJoin bool // a new host gets the DaemonSet some seconds before the statuses of the other hosts
 
 	outsiderIsCanary string // the value of the outsider's label; "" if there is no outsider
+	stopsOutsider    bool
 }
 
 // modelStep is one change, with its correction if it is bad or was reverted.
@@ -160,6 +161,7 @@ func drawSequence(seed uint64) modelSequence {
 	q.slowJoin = r.IntN(2) == 0
 	if seed >= firstTaintedSeed {
 		q.outsiderIsCanary = drawFrom(r, "false", "false", "true")
+		q.stopsOutsider = seed >= firstStopSeed
 	}
 	isPinnedBeforeGates := slices.Contains(pinnedSeeds, seed) && seed < firstTaintedSeed
 	if isPinnedBeforeGates || q.policy.has(policyDefault) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/pod"
+	"github.com/picketd/picket/internal/protocol/stopped"
 )
 
 // firstTaintedSeed is the first seed of a model whose sequence has taints, cordons and changes of labels.
@@ -21,8 +22,9 @@ func taintedSeeds(n uint64) (seeds []uint64) {
 	return seeds
 }
 
-// outsider is a further host of a model. It gets an early version of the daemon, and then keeps it because of a taint. The oracles ignore
-// that host, so each of their invariants must hold as if the host did not exist. The name is later than that of any host that joins.
+// outsider is a further host of a model. It gets an early version of the daemon, and then keeps it because of a taint, or a user stops it.
+// The oracles ignore that host, so each of their invariants must hold as if the host did not exist. The name is later than that of any
+// host that joins.
 const outsider = "host-09"
 
 func addOutsider(m *agenttest.ModelFleet) {
@@ -34,12 +36,34 @@ func addOutsider(m *agenttest.ModelFleet) {
 	h.Boot()
 }
 
-// excludeOutsider taints the outsider, and gives it a label of a wave. It also cordons another host, which must change nothing.
-func excludeOutsider(m *agenttest.ModelFleet, label, value string) {
-	setTainted(m, outsider, true)
+// excludeOutsider taints the outsider or stops its daemon, and gives it a label of a wave. It also cordons another host, which must change
+// nothing.
+func excludeOutsider(m *agenttest.ModelFleet, stops bool, label, value string) {
+	if stops {
+		actOnOutsider(m, stopped.ActionStop)
+	} else {
+		setTainted(m, outsider, true)
+	}
 	patchNode(m, outsider, agenttest.JSONMap{"metadata": agenttest.JSONMap{"labels": agenttest.JSONMap{label: value}}})
 	setCordoned(m, agenttest.ModelHostName(1), true)
 	time.Sleep(settleTime)
+}
+
+func actOnOutsider(m *agenttest.ModelFleet, action stopped.Action) {
+	m.Logf("%s on %s", action, outsider)
+	_, _, err := m.Named(outsider).Backend().ActOnDaemon(m.T.Context(), agenttest.Web, action, "root")
+	m.Must(err)
+}
+
+// checkOutsiderIsStopped reboots the outsider, whose daemon no step of a sequence may have started.
+func checkOutsiderIsStopped(m *agenttest.ModelFleet) {
+	h := m.Named(outsider)
+	h.PowerCut()
+	h.Boot()
+	time.Sleep(settleTime)
+	if len(h.Running()) > 0 {
+		failf(m, "Stopped: %s runs the daemon", outsider)
+	}
 }
 
 func setTainted(m *agenttest.ModelFleet, host string, tainted bool) {

@@ -55,13 +55,18 @@ func runSequence(f *agenttest.Fleet, q modelSequence) (executed []axisValues) {
 		early := q.firstApp()
 		early.image = "web:early"
 		m.install(early)
-		excludeOutsider(m.ModelFleet, "canary", q.outsiderIsCanary)
+		excludeOutsider(m.ModelFleet, q.stopsOutsider, "canary", q.outsiderIsCanary)
 	}
 	m.install(q.firstApp())
 	for n := range q.steps {
 		m.executed = slices.Clone(q.policy)
 		m.runStep(n)
 		executed = append(executed, m.executed)
+	}
+	if q.stopsOutsider {
+		checkOutsiderIsStopped(m.ModelFleet)
+		setTainted(m.ModelFleet, outsider, true) // the stop does not apply to the Job
+		time.Sleep(settleTime)
 	}
 	if q.job != "" {
 		m.runJob()

@@ -152,7 +152,7 @@ func sampleSeeds() []uint64 {
 		}
 		seeds = append(seeds, uint64(best))
 	}
-	seeds = append(seeds, taintedSeeds(10)...)
+	seeds = slices.Concat(seeds, taintedSeeds(10), stopSeeds(10))
 	slices.Sort(seeds)
 	return slices.Compact(seeds)
 }

@@ -101,6 +101,7 @@ var pinnedProtections = []uint64{
 
 	firstStopSeed, firstStopSeed + 1, firstStopSeed + 2, firstStopSeed + 3,
 	500040, // the canary is stopped during its soak time, and the last host reboots
+	500173, // the only host is stopped and started while its removal awaits a promotion
 }
 
 // firstShapedSeed is the first seed whose fleet has one of the protectionShapes.

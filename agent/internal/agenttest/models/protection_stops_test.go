@@ -75,7 +75,7 @@ func (m *protectionRun) bounce(c protectedChange) {
 	if m.attempt == nil || m.attempt.canaries[h.name] || h.id == "" || h.tainted || len(m.isolated) > 0 {
 		return
 	}
-	if c.bounce == bounceRestart || m.placedHosts() == 1 { // an update that has no host left completes without a canary
+	if c.bounce == bounceRestart {
 		m.act(h, stopped.ActionRestart)
 		return
 	}

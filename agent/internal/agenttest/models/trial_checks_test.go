@@ -25,8 +25,13 @@ func (m *trialRun) checkProven(tr *revisionTrial, h *trialHost) {
 	if m.good == nil && !m.protected || m.good != nil && tr.version == m.good.version || m.hasCompleted(tr.version) && tr.warned && !m.protected {
 		return
 	}
+
+	// With protection, a pod that was failing before the change gets that change as soon as the first wave has passed.
+	wasFailing := (tr.before.kind == beforeUnready || tr.before.kind == beforeBroken) && m.machines[tr.before.host] == h
+	needsOnlyFirstWave := m.protected && wasFailing
 	for _, canary := range m.machines {
-		if canary.wave >= h.wave || tr.promoted[canary.wave] {
+		skipsWave := needsOnlyFirstWave && canary.wave > 0
+		if canary.wave >= h.wave || tr.promoted[canary.wave] || skipsWave {
 			continue
 		}
 		m.noteWorking(canary, canary.process != nil && canary.process.ready.Load())

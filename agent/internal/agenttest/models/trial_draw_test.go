@@ -115,7 +115,8 @@ type trialChange struct {
 
 // trialSequence is a fleet, the settings of its DaemonSet, and the changes that follow the installation.
 type trialSequence struct {
-	outsiderWave string // the value of the outsider's label; "" if there is no outsider
+	outsiderWave  string // the value of the outsider's label; "" if there is no outsider
+	stopsOutsider bool
 
 	waveOf   []int // by host, from 0; the last wave is len(soaks)
 	twoDoors bool
@@ -152,6 +153,7 @@ func drawTrialSequence(seed uint64) trialSequence {
 	q.drawWaves(r)
 	if seed >= firstTaintedSeed {
 		q.outsiderWave = fmt.Sprint(drawFrom(r, q.waveOf...))
+		q.stopsOutsider = seed >= firstStopSeed
 	}
 	isUnprotectedTaint := seed >= firstTaintedSeed && seed%2 == 0
 	if seed >= firstProtectedTrial && !isUnprotectedTaint {

@@ -71,12 +71,15 @@ func runTrials(f *agenttest.Fleet, q trialSequence) *trialRun {
 	m.await(time.Minute, "the hosts are connected", m.AllReady)
 	if q.outsiderWave != "" {
 		m.try(m.newTrial(trialVersion{"web:early", "0"}, trialChange{}))
-		excludeOutsider(m.ModelFleet, "wave", q.outsiderWave)
+		excludeOutsider(m.ModelFleet, q.stopsOutsider, "wave", q.outsiderWave)
 	}
 	m.try(m.newTrial(trialVersion{"web:0", "0"}, trialChange{}))
 	for n, c := range q.changes {
 		m.step = n
 		m.runChange(c)
+	}
+	if q.stopsOutsider {
+		checkOutsiderIsStopped(m.ModelFleet)
 	}
 	m.Logf("the sequence has passed")
 	return m

@@ -82,7 +82,7 @@ func trialSample() []uint64 {
 	for seed := range uint64(10) {
 		seeds = append(seeds, firstProtectedTrial+seed)
 	}
-	seeds = append(seeds, taintedSeeds(10)...)
+	seeds = slices.Concat(seeds, taintedSeeds(10), stopSeeds(10))
 	slices.Sort(seeds)
 	return slices.Compact(seeds)
 }
