@@ -68,12 +68,12 @@ func (m *machine) noteLateOOM(id string) {
 	}
 }
 
-// blameEarlierStop corrects the exits that adoption has found in a pod which an earlier agent was stopping.
+// blameEarlierStop corrects the exits that adoption has found in a pod which an earlier agent was stopping. Nothing records who has
+// sent a SIGKILL, so such an exit is reported with its code.
 func (m *machine) blameEarlierStop(stop Stop) {
 	for i, e := range m.exits {
 		if e.Cause == exits.Exited {
-			hadNoTimeLeft := !e.Time.Before(stop.Deadline)
-			m.exits[i].Cause = causeOfStop(m.byName(e.Container), e.Code, hadNoTimeLeft)
+			m.exits[i].Cause = causeOfStop(m.byName(e.Container), e.Code, false)
 			m.exits[i].Request = stop.Reason
 		}
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
-	"github.com/picketd/picket/internal/spec/decodelimit"
 	"github.com/picketd/picket/internal/spec/overrides"
 	"github.com/picketd/picket/internal/spec/podspec"
 	"github.com/picketd/picket/runtime"
@@ -167,9 +166,8 @@ func reservedForOthers(t *corev1.PodTemplateSpec, nodeLabels map[string]string, 
 
 // reportedPods returns the pods.Set.ExtraPods in a host's report.
 func (g Grants) reportedPods(node string) []*corev1.Pod {
-	var report nodes.Report
-	o, ok := g.Fleet.Store.Get(nodes.Key(node))
-	if !ok || o.Deleted || decodelimit.Collection.Unmarshal(o.Body, &report) != nil {
+	report, err := nodes.StoredReport(g.Fleet.Store, node)
+	if err != nil {
 		return nil
 	}
 	return slices.DeleteFunc(report.Pods, func(p *corev1.Pod) bool { return p == nil })

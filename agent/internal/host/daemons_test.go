@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/bbolt"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -155,6 +156,23 @@ func TestAStopWorksOnAFullDiskAndIsSavedLater(t *testing.T) {
 		h.Boot()
 		h.After(time.Minute)
 		expectContainers(h.Host, 0, "after a power failure")
+	})
+}
+
+func TestAStopOutlastsDamageToItsRecord(t *testing.T) {
+	agenttest.WithFleet(t, 1, func(t *testing.T, f *agenttest.Fleet) {
+		h := f.Hosts[0]
+		f.RunWeb(1)
+		act(h.Host, stopped.ActionStop)
+		f.Must(h.Loop.Fleet.DB.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("sequences")).Put([]byte("stops"), []byte("{")) }))
+
+		h.PowerCut()
+		h.Boot()
+		h.After(time.Minute)
+		expectContainers(h.Host, 0, "after a reboot")
+		if list, err := h.Loop.State.LoadStops(); err != nil || len(list) != 1 {
+			t.Errorf("the record has %v and the error %v", list, err)
+		}
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/host/hosts"
 	"github.com/picketd/picket/agent/internal/host/specs"
+	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/plan/daemonset"
@@ -35,12 +36,26 @@ type Manager struct {
 
 // New returns a Manager, and loads the stops. Call it before the Report is saved.
 func New(env *core.Env, specs *specs.Manager, hosts *hosts.Manager, pods *pods.Set) *Manager {
+	m := &Manager{Env: env, specs: specs, hosts: hosts, pods: pods}
 	list, err := env.State.LoadStops()
 	if err != nil {
-		env.Warn(reasons.StateDamaged, fmt.Errorf("cannot read which daemons are stopped on this host, so all of them start: %w", err))
+		list = m.recoverStops(err)
 	}
 	env.Node.Report.Stopped = list
-	return &Manager{Env: env, specs: specs, hosts: hosts, pods: pods}
+	return m
+}
+
+// recoverStops returns the stops that the host has last reported to the fleet, and schedules their save.
+func (m *Manager) recoverStops(cause error) stopped.List {
+	reported, err := nodes.StoredReport(m.Store, m.Node.Name)
+	if err != nil {
+		m.Warn(reasons.StateDamaged, fmt.Errorf("cannot read which daemons are stopped on this host, so all of them start: %w", cause))
+		return nil
+	}
+
+	m.Log.Warn("cannot read which daemons are stopped on this host; using its last report", "error", cause)
+	m.nextSave = m.Now()
+	return reported.Stopped
 }
 
 // Result is the effect of an action.

@@ -6,7 +6,6 @@ import (
 	"github.com/picketd/picket/agent/internal/core"
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 // pendingChange is a change of another host that is not published yet. After a start or a network failure, many hosts change at once, and
@@ -61,12 +60,10 @@ func (m *Manager) LatestEntry(name string) *nodes.Node {
 
 // readReport reads a host's stored Report. If that is unreadable, the previous Report stays.
 func (m *Manager) readReport(n *nodes.Node) {
-	var report nodes.Report
-	if o, ok := m.Store.Get(nodes.Key(n.Name)); ok && !o.Deleted {
-		if err := decodelimit.Collection.Unmarshal(o.Body, &report); err != nil {
-			m.Warn(reasons.UnreadableObject, fmt.Errorf("cannot read the host report of %s: %w", n.Name, err))
-			return
-		}
+	report, err := nodes.StoredReport(m.Store, n.Name)
+	if err != nil {
+		m.Warn(reasons.UnreadableObject, fmt.Errorf("cannot read the host report of %s: %w", n.Name, err))
+		return
 	}
 	n.Report = report.Brief()
 }

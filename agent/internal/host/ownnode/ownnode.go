@@ -19,7 +19,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/nodes"
 	"github.com/picketd/picket/agent/internal/model/pods"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/spec/decodelimit"
 )
 
 const (
@@ -41,13 +40,11 @@ type Manager struct {
 
 // New returns a Manager, and restores the fields from the stored Report. Call it before the Report is saved.
 func New(env *core.Env, hosts *hosts.Manager) *Manager {
-	if o, ok := env.Store.Get(nodes.Key(env.Node.Name)); ok && !o.Deleted {
-		var stored nodes.Report
-		if err := decodelimit.Collection.Unmarshal(o.Body, &stored); err != nil {
-			env.Warn(reasons.UnreadableObject, fmt.Errorf("cannot restore the conditions and annotations of daemons: %w", err))
-		}
-		env.Node.Report.Daemons = stored.Daemons
+	stored, err := nodes.StoredReport(env.Store, env.Node.Name)
+	if err != nil {
+		env.Warn(reasons.UnreadableObject, fmt.Errorf("cannot restore the conditions and annotations of daemons: %w", err))
 	}
+	env.Node.Report.Daemons = stored.Daemons
 	return &Manager{Env: env, hosts: hosts, budgets: map[string]*rate.Limiter{}, nextExpiry: env.Now().Add(core.Tick)}
 }
 

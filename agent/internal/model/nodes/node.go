@@ -26,6 +26,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/finding"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/stopped"
+	"github.com/picketd/picket/internal/spec/decodelimit"
 	"github.com/picketd/picket/internal/spec/hostlabels"
 )
 
@@ -161,6 +162,16 @@ func (s Report) Write(name string) (cluster.Write, error) {
 		return cluster.Write{}, fmt.Errorf("cannot store this host's report: %w", err)
 	}
 	return cluster.Write{Key: Key(name), Body: body, Hash: sha256.Sum256(body), Author: "picketd"}, nil
+}
+
+// StoredReport returns the stored Report of a host. It is zero if there is none.
+func StoredReport(store *cluster.Store, name string) (report Report, err error) {
+	o, ok := store.Get(Key(name))
+	if !ok || o.Deleted {
+		return report, nil
+	}
+	err = decodelimit.Collection.Unmarshal(o.Body, &report)
+	return report, err
 }
 
 // Reference returns the Node's reference for events. As for a kubelet, its UID is the name: kubectl describe node searches for that.
