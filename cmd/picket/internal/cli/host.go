@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -78,19 +77,11 @@ func FetchDaemon(ctx context.Context, client rest.Interface, name types.Namespac
 	return d, markOldRelease(decodeResponse(response, d))
 }
 
-// CopyExitLogs copies the logs of a daemon's ended containers on a host.
-func CopyExitLogs(ctx context.Context, client rest.Interface, name types.NamespacedName, host string, o *corev1.PodLogOptions, out io.Writer) error {
+// OpenExitLogs returns the logs of a daemon's ended containers on a host.
+func OpenExitLogs(ctx context.Context, client rest.Interface, name types.NamespacedName, host string, o *corev1.PodLogOptions) (io.ReadCloser, error) {
 	request := client.Get().AbsPath(route.DaemonExitLogs.Path(host, name.Namespace, name.Name))
 	log, err := request.SpecificallyVersionedParams(o, scheme.ParameterCodec, corev1.SchemeGroupVersion).Stream(ctx)
-	if err != nil {
-		return markOldRelease(err)
-	}
-	defer log.Close()
-
-	if _, err := io.Copy(out, log); err != nil {
-		return fmt.Errorf("the log from %s was interrupted: %w", host, err)
-	}
-	return nil
+	return log, markOldRelease(err)
 }
 
 // ActOnDaemon stops, starts or restarts a daemon on a host. With the host "", it stops or starts the daemon on all hosts.

@@ -29,8 +29,8 @@ import (
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
-// podWait is how long a command waits for the pod of a host that should have one, as just after an apply.
-const podWait = 20 * time.Second
+// defaultPodWait is the podWait of cp, which lacks the flag. It is the default of exec.
+const defaultPodWait = time.Minute
 
 // pollInterval is the time between two looks at a pod that is about to start or to stop.
 const pollInterval = 50 * time.Millisecond
@@ -94,17 +94,30 @@ func (f finder) resolve(cmd *cobra.Command, argument string) (*corev1.Pod, error
 	if !ok {
 		return nil, err
 	}
-	return f.findPod(cmd.Context(), t)
+	return f.findPod(cmd, t)
+}
+
+// podWait returns how long a command waits for the pod of a host that should have one, as just after an apply.
+func podWait(cmd *cobra.Command) (time.Duration, error) {
+	if cmd.Flags().Lookup("pod-running-timeout") == nil {
+		return defaultPodWait, nil
+	}
+	return cmdutil.GetPodRunningTimeoutFlag(cmd)
 }
 
 // findPod returns the pod of a target. If the target has no host, it chooses one and says so.
-func (f finder) findPod(ctx context.Context, t target) (*corev1.Pod, error) {
+func (f finder) findPod(cmd *cobra.Command, t target) (*corev1.Pod, error) {
+	ctx := cmd.Context()
+	wait, err := podWait(cmd)
+	if err != nil {
+		return nil, err
+	}
 	client, err := f.factory.KubernetesClientSet()
 	if err != nil {
 		return nil, err
 	}
 
-	for deadline := time.Now().Add(podWait); ; time.Sleep(pollInterval) {
+	for deadline := time.Now().Add(wait); ; time.Sleep(pollInterval) {
 		pod, err := f.lookUp(ctx, client, t)
 		if pod != nil || err != nil {
 			return pod, err
@@ -175,12 +188,17 @@ func isBetter(a, b *corev1.Pod) bool {
 
 // bestHost returns a host with a pod, if possible with an available pod of the current revision; "" if no host has a pod.
 func bestHost(why *whyinfo.Why) string {
-	for _, fits := range []func(whyinfo.Host) bool{
+	return firstHost(why,
 		func(h whyinfo.Host) bool { return h.State == reasons.Available && h.Current },
 		func(h whyinfo.Host) bool { return h.State == reasons.Available },
 		func(h whyinfo.Host) bool { return h.Pod != "" && h.State != reasons.Silent },
 		func(h whyinfo.Host) bool { return h.Pod != "" },
-	} {
+	)
+}
+
+// firstHost returns a host that meets the earliest possible of the conditions, or "".
+func firstHost(why *whyinfo.Why, conditions ...func(whyinfo.Host) bool) string {
+	for _, fits := range conditions {
 		if i := slices.IndexFunc(why.Hosts, fits); i >= 0 {
 			return why.Hosts[i].Host
 		}

@@ -1,8 +1,12 @@
 package hostcmd
 
 import (
+	"cmp"
+	"context"
 	"errors"
-	"slices"
+	"fmt"
+	"io"
+	"path"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
@@ -12,6 +16,8 @@ import (
 	"k8s.io/kubectl/pkg/util/templates"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
+	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
 // logsCommand is one run of picket logs.
@@ -38,26 +44,38 @@ func ExtendLogs(root *cobra.Command, factory cmdutil.Factory, conn *cli.Connecti
 
 		# Show the last 20 lines before each of its exits
 		picket logs ds/web --host host-07 --previous --tail=20`)
-	cmd.Run = func(cmd *cobra.Command, args []string) { cmdutil.CheckErr(c.run(cmd, slices.Clone(args))) }
+	cmd.Run = func(cmd *cobra.Command, args []string) { cmdutil.CheckErr(c.run(cmd, args)) }
 }
 
 func (c logsCommand) run(cmd *cobra.Command, args []string) error {
-	if c.AllPods && cmd.Flags().Changed("host") {
-		return cmdutil.UsageErrorf(cmd, "use only one of --all-pods and --host")
+	t, isOnHost, err := c.parseSource(cmd, args)
+	if err != nil {
+		return err
 	}
-	if !c.AllPods {
-		isDone, err := c.choosePod(cmd, args)
-		if isDone || err != nil {
-			return err
-		}
+	if isOnHost {
+		c.Object = &corev1.Pod{} // keeps Complete from choosing a pod
 	}
-
 	if err := c.Complete(c.factory, cmd, args); err != nil {
 		return err
 	}
 	if err := c.Validate(); err != nil {
 		return err
 	}
+
+	if isOnHost && c.Previous && t.kind == cli.TypeDaemonSet {
+		if t.host, err = c.hostOfExits(cmd.Context(), t); err != nil {
+			return err
+		}
+		if err := c.printExitLogs(cmd.Context(), t); !errors.Is(err, cli.ErrOldRelease) {
+			return err
+		}
+	}
+	if isOnHost {
+		if c.Object, err = c.findPod(cmd, t); err != nil {
+			return err
+		}
+	}
+
 	if c.Prefix {
 		c.Prefix = false
 		c.LogsForObject = withHostPrefixes(cmd.Context(), c.factory, c.LogsForObject)
@@ -66,52 +84,62 @@ func (c logsCommand) run(cmd *cobra.Command, args []string) error {
 	return c.RunLogsContext(cmd.Context())
 }
 
-// choosePod replaces ds/NAME in the arguments with a pod. With --previous, it prints the daemon's kept logs instead, and is done.
-func (c logsCommand) choosePod(cmd *cobra.Command, args []string) (isDone bool, err error) {
-	first := ""
-	if len(args) > 0 {
-		first = args[0]
+// parseSource is finder.parse for the arguments of logs.
+func (c logsCommand) parseSource(cmd *cobra.Command, args []string) (t target, ok bool, err error) {
+	switch {
+	case c.AllPods && cmd.Flags().Changed("host"):
+		return t, false, cmdutil.UsageErrorf(cmd, "use only one of --all-pods and --host")
+	case c.AllPods:
+		return t, false, nil
+	case len(args) == 0:
+		return c.parse(cmd, "")
 	}
-	t, ok, err := c.parse(cmd, first)
-	if !ok {
-		return false, err
-	}
-
-	var pod *corev1.Pod
-	if t.host == "" {
-		if pod, err = c.findPod(cmd.Context(), t); err != nil {
-			return false, err
-		}
-		t.host = pod.Spec.NodeName
-	}
-	if c.Previous && t.kind == cli.TypeDaemonSet {
-		if err := c.printExitLogs(cmd, t, args[1:]); !errors.Is(err, cli.ErrOldRelease) {
-			return true, err
-		}
-	}
-
-	if pod == nil {
-		if pod, err = c.findPod(cmd.Context(), t); err != nil {
-			return false, err
-		}
-	}
-	args[0] = "pod/" + pod.Name
-	return false, nil
+	return c.parse(cmd, args[0])
 }
 
-// printExitLogs prints the logs of the daemon's ended containers. container has the second argument, if there is one.
-func (c logsCommand) printExitLogs(cmd *cobra.Command, t target, container []string) error {
+// hostOfExits returns the host of the target. If it has none, it chooses one on which the daemon has ended if possible, and says so.
+func (c logsCommand) hostOfExits(ctx context.Context, t target) (string, error) {
+	if t.host != "" {
+		return t.host, nil
+	}
+	why, err := cli.FetchWhy(ctx, c.factory, t.NamespacedName)
+	if err != nil {
+		return "", err
+	}
+
+	ended := firstHost(why,
+		func(h whyinfo.Host) bool { return h.Reason == reasons.CrashLoopBackOff && h.State != reasons.Silent },
+		func(h whyinfo.Host) bool { return h.State == reasons.Stopped },
+	)
+	host := cmp.Or(ended, bestHost(why))
+	if host == "" {
+		return "", fmt.Errorf("no host has a pod of DaemonSet %s. To read the logs that a host has kept, add --host", t.Name)
+	}
+	fmt.Fprintf(c.notices, "Using the logs on %s. To choose another host, add --host.\n", host)
+	return host, nil
+}
+
+// printExitLogs prints the logs of the daemon's ended containers.
+func (c logsCommand) printExitLogs(ctx context.Context, t target) error {
 	options, err := c.ToLogOptions()
 	if err != nil {
 		return err
 	}
-	if len(container) > 0 {
-		options.Container = container[0]
-	}
-
 	client, err := c.factory.RESTClient()
 	if err != nil {
 		return err
 	}
-	return cli.CopyExitLogs(cmd.Context(), client, t.NamespacedName, t.host, options, c.Out)
+	log, err := cli.OpenExitLogs(ctx, client, t.NamespacedName, t.host, options)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+
+	if c.Prefix { // the headings name the containers
+		log = withPrefix(log, "["+path.Join(t.host, t.Name, options.Container)+"] ")
+	}
+	if _, err := io.Copy(c.Out, log); err != nil {
+		return fmt.Errorf("the log from %s was interrupted: %w", t.host, err)
+	}
+	return nil
 }

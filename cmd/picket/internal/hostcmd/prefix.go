@@ -90,7 +90,11 @@ func (l prefixedLog) Stream(ctx context.Context) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &prefixReader{Closer: body, lines: bufio.NewReader(body), prefix: l.prefix}, nil
+	return withPrefix(body, l.prefix), nil
+}
+
+func withPrefix(log io.ReadCloser, prefix string) io.ReadCloser {
+	return &prefixReader{Closer: log, lines: bufio.NewReader(log), prefix: prefix}
 }
 
 type prefixReader struct {

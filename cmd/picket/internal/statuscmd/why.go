@@ -26,7 +26,7 @@ import (
 func NewWhyCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobra.Command {
 	output := genericclioptions.NewPrintFlags("")
 	cmd := &cobra.Command{
-		Use:                   "why (NAME | daemonset/NAME | job/NAME) [--host HOST]",
+		Use:                   "why (NAME | daemonset/NAME | job/NAME [HOST]) [--host HOST]",
 		DisableFlagsInUseLine: true,
 		Short:                 "Explain the state of a DaemonSet or Job on each host",
 		Long: templates.LongDesc(`
