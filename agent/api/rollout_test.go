@@ -168,7 +168,7 @@ func TestKubectlWarnsOfWavesWithoutHosts(t *testing.T) {
 	for _, step := range []struct{ waves, want string }{
 		{"disktype=ssd", ""},
 		{"disktype=sdd", field + "wave 1 of 2 (disktype=sdd) has no hosts: no host matches; a new revision waits in this wave until you run picket rollout promote\n"},
-		{"disktype; disctype=ssd", field + "wave 2 of 3 (disctype=ssd) has no hosts: no host has the label disctype\n"},
+		{"disktype; disctype=ssd", field + "wave 2 of 2 (disctype=ssd) has no hosts: no host has the label disctype\n"},
 	} {
 		manifest := strings.Replace(web, "labels: {app: web}\nspec:", "annotations: {picket.io/waves: \""+step.waves+"\"}\n  labels: {app: web}\nspec:", 1)
 		if r := k.Try(manifest, "apply", "-f", "-"); r.Code != 0 || r.Err != step.want {

@@ -45,7 +45,7 @@ func (m *Manager) CourseOf(d *specs.Entry) daemonset.WaveProgress {
 	}
 	return daemonset.WaveProgress{
 		Waves: d.Waves, Stage: d.Common.Stage, Untried: d.Stage.Untried, Window: d.Window(m.Now()), Check: d.LastCheck(),
-		Recent: recent, Update: d.Update,
+		Recent: recent, Update: d.Update, Empty: m.emptyWaves(d),
 	}
 }
 

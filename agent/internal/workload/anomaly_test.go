@@ -19,6 +19,7 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -285,11 +286,32 @@ func TestAnAnomalyCanBeIgnored(t *testing.T) {
 	})
 }
 
+// The comparison needs a minute, however short the soak time is.
+func TestAShortSoakAnnouncesTheEndOfTheComparison(t *testing.T) {
+	withShippers(t, "Hold", func(t *testing.T, f *shipperFleet) {
+		f.settings += ", picket.io/wave-soak: 10s"
+		f.update("2", 5*time.Second)
+		announced := f.door.Why().Waves[0].Until
+		if announced == nil {
+			t.Fatalf("no end is announced: %s", f.door.Why().Rollout.Message)
+		}
+
+		f.run(time.Until(announced.Time) - 2*time.Second)
+		if w := f.door.Why().Waves[0]; w.State != reasons.Soaking || !w.Until.Equal(announced) {
+			t.Errorf("just before its end at %s, the wave is %+v", announced, w)
+		}
+		f.run(5 * time.Second)
+		if why := f.door.Why(); why.Waves[0].State != whyinfo.WaveDone {
+			t.Errorf("after the announced end at %s: %s", announced, why.Rollout.Message)
+		}
+	})
+}
+
 func TestNoAnomalyWithoutABaseline(t *testing.T) {
 	withShippers(t, "Hold", func(t *testing.T, f *shipperFleet) {
 		f.canary.Fake.SetFail("count sent", errors.New("no BPF"))
 		f.update("2", 100*time.Second)
-		f.expectShown("1000 B/s unknown not compared: no BPF")
+		f.expectShown("Sent bytes are not compared: no BPF")
 		f.run(100 * time.Second)
 		f.expectEverywhere("2")
 

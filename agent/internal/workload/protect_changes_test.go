@@ -63,7 +63,7 @@ func TestANewDaemonSetIgnoresTheWindowOnlyOnce(t *testing.T) {
 		window := closedWindow()
 		f.door.Apply(agenttest.DefaultsOf(agenttest.ProtectOn) + webInWindow("busybox:1", window, ""))
 		f.expectPods(90*time.Second, "host-03")
-		f.expectMessage("host-04", "no pod is running yet: this host is in wave 3 of 3")
+		f.expectMessage("host-04", "no pod is running yet: this host is in wave 2 of 2")
 		if problems := f.door.FleetStatus().Problems; len(problems) != 1 || problems[0].Reason != "Progressing" {
 			t.Errorf("while hosts wait for their wave, the problems are %v", problems)
 		}

@@ -38,36 +38,70 @@ func (p *planner) comparisonReport(pod Pod) (facts trial.Health) {
 	return facts
 }
 
+// soakCause returns the cause of a pod that keeps its wave open for a known time: its soak time, or the comparison if that takes longer.
+func (p *planner) soakCause(pod Pod) cause {
+	end := p.attempt.earliestSoakEnd(pod)
+	if p.awaitsComparison(pod) {
+		end = latestOf(end, p.comparisonEnd)
+	}
+	return cause{code: CodeSoaking, detail: formatTime(end)}
+}
+
 // comparisonCause returns why a pod that has had its soak time still keeps its wave open; zero if it does not. It sets MeasurePressure.
 func (p *planner) comparisonCause(pod Pod) cause {
-	holds := protect.AnomalyPolicy(p.view.DaemonSet.Annotations) == protect.AnomalyHold
-	signalsMayHold := holds && p.comparison != anomaly.Unnoticed
 	pressureMayHold := p.pressure.HasBegun || p.awaitsPressure(pod)
-	mayHold := signalsMayHold || pressureMayHold
-	if !mayHold || !p.isCompared(pod) {
-		return cause{}
-	}
-	isLastWithHosts := p.rule.othersFinished() && !p.isProtectedCanary()
-	if isLastWithHosts || p.needsNoWaves() { // no wave needs to be protected from this revision
+	mayHold := p.signalsMayHold() || pressureMayHold
+	if !mayHold || !p.guardsLaterWaves(pod) {
 		return cause{}
 	}
 
 	// Pressure harms all daemons of a host. So it also holds a fix, and a wave that follows a promotion.
-	isAccepted, isShare := p.weighAnomalies()
+	_, isShare := p.weighAnomalies()
 	isEnough := p.ownWave() == 1 || isShare
 	switch {
 	case p.pressure.HasBegun && isEnough:
 		return cause{code: codeAnomaly}
 	case p.awaitsPressure(pod):
 		p.MeasurePressure = true
-		return cause{code: CodeSoaking, detail: formatTime(p.attempt.earliestSoakEnd(pod))} // as before, so no status is sent
-	case !signalsMayHold, isAccepted, p.isFix(): // the comparison with the old pod does not count
+		return p.soakCause(pod) // as before, so no status is sent
+	case !p.signalsCount():
+		// The comparison with the old pod cannot hold this wave.
+	case p.comparison == anomaly.Pending && !p.hasPassed(p.comparisonEnd):
+		return p.soakCause(pod)
 	case p.comparison == anomaly.Pending:
 		return cause{code: codeComparing}
 	case isEnough:
 		return cause{code: codeAnomaly}
 	}
 	return cause{}
+}
+
+// awaitsComparison reports whether the wave cannot end before the comparison of the pod has a result.
+func (p *planner) awaitsComparison(pod Pod) bool {
+	return p.comparison == anomaly.Pending && p.signalsCount() && p.guardsLaterWaves(pod)
+}
+
+// guardsLaterWaves reports whether the pod is compared, and other hosts or a client need to be protected from its revision.
+func (p *planner) guardsLaterWaves(pod Pod) bool {
+	if !p.isCompared(pod) {
+		return false
+	}
+	isLastWithHosts := p.rule.othersFinished() && !p.isProtectedCanary()
+	return !isLastWithHosts && !p.needsNoWaves()
+}
+
+func (p *planner) signalsMayHold() bool {
+	holds := protect.AnomalyPolicy(p.view.DaemonSet.Annotations) == protect.AnomalyHold
+	return holds && p.comparison != anomaly.Unnoticed
+}
+
+// signalsCount is signalsMayHold, except for a fix, and after a user has accepted an anomaly.
+func (p *planner) signalsCount() bool {
+	if !p.signalsMayHold() {
+		return false
+	}
+	isAccepted, _ := p.weighAnomalies()
+	return !isAccepted && !p.isFix()
 }
 
 // awaitsPressure reports whether the last measurement of the host's resources is too old to let the wave end.

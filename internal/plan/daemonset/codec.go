@@ -67,9 +67,14 @@ var phases = [...]corev1.PodPhase{"", corev1.PodPending, corev1.PodRunning, core
 //	and of the containers: tag 1, length 1, bytes,
 //	and of a trial: 5-13,
 //	and of the health: 2,
-//	and of an unclean stop: 3
+//	and of an unclean stop: 3,
+//	and of the last turn: 3
 func (s Status) Encode() []byte {
 	b := s.appendTo(make([]byte, 0, maxStatus))
+	if len(b) > maxStatus && s.LastTurn != 0 {
+		s.LastTurn = 0
+		b = s.appendTo(b[:0])
+	}
 	if len(b) > maxStatus && s.Containers != "" {
 		s.Containers = ""
 		b = s.appendTo(b[:0])
@@ -100,7 +105,8 @@ func (s *Status) appendTo(b []byte) []byte {
 	}
 	b = appendTrial(b, s.Trial)
 	b = appendHealth(b, s.Trial.Health)
-	return appendLastStop(b, s.LastStop)
+	b = appendLastStop(b, s.LastStop)
+	return appendLastTurn(b, s.LastTurn)
 }
 
 // containersTag precedes Status.Containers.
@@ -118,7 +124,8 @@ func (s *Status) appendPod(b []byte) []byte {
 	b = appendTime(b, s.Created)
 	b = appendTime(b, s.LastRestart)
 	marks := s.marks()
-	hasLaterFields := s.Job.State != 0 || s.Containers != "" || s.Trial != (trial.Report{}) || s.LastStop.IsUncleanStop()
+	describesUpdate := s.Trial != (trial.Report{}) || s.LastStop.IsUncleanStop() || s.LastTurn > 0
+	hasLaterFields := s.Job.State != 0 || s.Containers != "" || describesUpdate
 	if marks != 0 || hasLaterFields {
 		b = append(b, marks)
 	}
@@ -229,6 +236,7 @@ func (r *reader) readStatus() Status {
 	s.Trial = r.readTrial()
 	s.Trial.Health = r.readHealth()
 	s.LastStop = r.readLastStop()
+	s.LastTurn = r.readLastTurn()
 	return s
 }
 

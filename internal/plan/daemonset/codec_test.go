@@ -75,6 +75,22 @@ func TestStatusWithContainers(t *testing.T) {
 	}
 }
 
+func TestStatusWithItsLastTurn(t *testing.T) {
+	usual := Status{Generation: 3, HasPod: true, PodUID: podUID, Revision: "2456789245"}
+	for turn, want := range map[time.Duration]time.Duration{
+		time.Millisecond:        100 * time.Millisecond,
+		3250 * time.Millisecond: 3200 * time.Millisecond,
+		12 * time.Minute:        12 * time.Minute,
+		24 * time.Hour:          6553500 * time.Millisecond,
+	} {
+		sent, received := usual, usual
+		sent.LastTurn, received.LastTurn = turn, want
+		if got, err := DecodeStatus(sent.Encode()); err != nil || got != received {
+			t.Errorf("%s arrives as %s: %v", turn, got.LastTurn, err)
+		}
+	}
+}
+
 // TestStatusFormat: a host of another version of picketd reads the same bytes the same way.
 func TestStatusFormat(t *testing.T) {
 	uptodate := Status{

@@ -19,7 +19,8 @@ import (
 // and it does not change its arguments. The caller saves the persistent parts of the Decision, executes the actions, and calls Plan again
 // after a change or at WakeUp.
 func Plan(v View, self Self, o Observed, now time.Time) Decision {
-	p := planner{others: v.Others, peers: v.Peers, warm: o.Warm, comparison: o.Comparison, pressure: o.Pressure, deleted: map[string]bool{}}
+	p := planner{others: v.Others, peers: v.Peers, warm: o.Warm, deleted: map[string]bool{}}
+	p.comparison, p.comparisonEnd, p.pressure = o.Comparison, o.ComparisonEnd, o.Pressure
 	v.Others, v.Peers = nil, nil
 	p.situation = situation{view: v, self: self, now: now, pods: oldestFirst(o.Pods)}
 	p.attempt = attempt{situation: &p.situation, m: &p.Memory, peers: p.summarizePeers}
@@ -80,19 +81,20 @@ type planner struct {
 	summary *peerSummary    // see summarizePeers
 	warm    []Warm
 
-	startup      StartupState
-	lostDisk     bool
-	comparison   anomaly.State
-	pressure     anomaly.Pressure
-	rule         Turn
-	ruling       Ruling
-	own          SelfState
-	turnIsNear   bool            // this host is among the next to update
-	heldByWave   bool            // see isHeldByWave
-	deleted      map[string]bool // uids that Actions delete
-	blocked      cause           // why an older revision's pod is not replaced
-	firstPod     cause           // see withholdFirstPod
-	deleteReason string          // of the events for pods that must not continue
+	startup       StartupState
+	lostDisk      bool
+	comparison    anomaly.State
+	comparisonEnd time.Time
+	pressure      anomaly.Pressure
+	rule          Turn
+	ruling        Ruling
+	own           SelfState
+	turnIsNear    bool            // this host is among the next to update
+	heldByWave    bool            // see isHeldByWave
+	deleted       map[string]bool // uids that Actions delete
+	blocked       cause           // why an older revision's pod is not replaced
+	firstPod      cause           // see withholdFirstPod
+	deleteReason  string          // of the events for pods that must not continue
 }
 
 func (v *View) isCurrent(pod Pod) bool {

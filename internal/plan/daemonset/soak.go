@@ -66,6 +66,7 @@ func (p *planner) recordSoakState() {
 		return
 	}
 	p.attempt.awaitSolePod()
+	p.wakeAt(p.comparisonEnd)
 	pod, alone := p.attempt.soleAvailablePod()
 	// A relabeled pod does not count: with other labels, the host could get a part of that revision that no host has tried.
 	if alone && !pod.Kept && p.attempt.phase() != phaseRestoring {

@@ -150,7 +150,7 @@ func (p *planner) statusCause(s Status, pod Pod) cause {
 	case !s.Updated:
 		return p.blocked
 	case p.isSoaking(pod):
-		return cause{code: CodeSoaking, detail: formatTime(p.attempt.earliestSoakEnd(pod))}
+		return p.soakCause(pod)
 	}
 	return p.comparisonCause(pod)
 }

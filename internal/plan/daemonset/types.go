@@ -80,6 +80,8 @@ type Observed struct {
 	LostDisk bool
 	// Comparison is the state of the comparison of the host's new pod with its old pod.
 	Comparison anomaly.State
+	// ComparisonEnd is from when that comparison has seen enough of the new pod; zero if it needs no time.
+	ComparisonEnd time.Time
 	// Pressure is the state of the host's resources since the new pod was created.
 	Pressure anomaly.Pressure
 	// Warm are the pods that were created ahead of the host's turn, and the revisions whose images were pulled.
@@ -279,6 +281,8 @@ type Status struct {
 	Trial trial.Report
 	// LastStop is set if the predecessor of the pod did not stop cleanly. The agent sets it, and it affects no plan.
 	LastStop exits.Outcome
+	// LastTurn is how long the host has needed for the turn that has brought its pod; 0 if that is unknown. The same applies.
+	LastTurn time.Duration
 
 	// The receiver of a status sets the following fields. They are not encoded.
 

@@ -36,13 +36,19 @@ func HostsByWave(ds *appsv1.DaemonSet, nodes []*corev1.Node) []WaveHosts {
 			placed = true
 		}
 	}
+
+	course := WaveProgress{Waves: waves, Empty: make([]bool, len(waves))}
+	for i, w := range all {
+		hasSelector := w.Selector != "" && w.share.Percent == 0
+		course.Empty[i] = len(w.Hosts) == 0 && !hasSelector // as in the list of picket check
+	}
 	for i := range all[:len(all)-1] {
 		w := &all[i]
 		doorChoosesHosts := w.share.Hosts > 0
 		isLaterPercentage := w.share.Percent > 0 && i > 0 // it has no hosts in a small fleet
 		mayBeEmpty := doorChoosesHosts || isLaterPercentage
 		if placed && len(w.Hosts) == 0 && !mayBeEmpty {
-			w.Doubt = WaveProgress{Waves: waves}.waveTitle(uint(i+1)) + " has no hosts: " + whyEmpty(ds, w.Wave, nodes)
+			w.Doubt = course.waveTitle(uint(i+1)) + " has no hosts: " + whyEmpty(ds, w.Wave, nodes)
 			if i == 0 {
 				w.Doubt += "; a new revision waits in this wave until you run picket rollout promote"
 			}

@@ -24,7 +24,7 @@ func TestHostsByWave(t *testing.T) {
 		{"zone=2; zone", "b|a|", ""},
 		{"canry=true; zone=1", "|a|b", "wave 1 of 3 (canry=true) has no hosts: no host has the label canry" + waits},
 		{"zone=1; zone=7", "a||b", "wave 2 of 3 (zone=7) has no hosts: no host matches"},
-		{"zone in (1, 2); zone=2", "a b||", "wave 2 of 3 (zone=2) has no hosts: all matching hosts belong to earlier waves"},
+		{"zone in (1, 2); zone=2", "a b||", "wave 2 of 2 (zone=2) has no hosts: all matching hosts belong to earlier waves"},
 		{"disk=hdd", "|a b", "wave 1 of 2 (disk=hdd) has no hosts: the DaemonSet does not run on any matching host" + waits},
 		{"!zone", "|a b", "wave 1 of 2 (!zone) has no hosts: no host matches" + waits},
 	} {

@@ -1,6 +1,7 @@
 package daemonset
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -19,6 +20,7 @@ import (
 // WaveProgress is the state of an update in waves and of its gates, for messages to users.
 type WaveProgress struct {
 	Waves   []Wave
+	Empty   []bool // for each wave, whether it has no hosts; nil if that is unknown
 	Stage   Stage
 	Untried bool // see Decision
 	Recent  bool // this host has just started or received the version, so it may still lack statuses
@@ -35,13 +37,40 @@ func HasCanary(ds *appsv1.DaemonSet, update revisionmeta.Update) bool {
 	return protect.IsOn(ds.Annotations) && (!isFirst || protect.PlacementOf(ds.Annotations).New)
 }
 
+// isSkipped reports whether an update passes over a wave. It waits in an empty first wave.
+func (c WaveProgress) isSkipped(wave uint) bool {
+	return wave > 1 && wave <= uint(len(c.Empty)) && c.Empty[wave-1]
+}
+
+// shownNumber returns the number of a wave and of all waves for messages, which count no other wave that is skipped.
+func (c WaveProgress) shownNumber(wave uint) (number, all uint) {
+	for w := uint(1); w <= uint(len(c.Waves)); w++ {
+		if w == wave || !c.isSkipped(w) {
+			all++
+		}
+		if w == wave {
+			number = all
+		}
+	}
+	return number, all
+}
+
+// nextWithHosts returns the first wave from the given one that is not skipped, or else the last wave.
+func (c WaveProgress) nextWithHosts(wave uint) uint {
+	for wave < uint(len(c.Waves)) && c.isSkipped(wave) {
+		wave++
+	}
+	return wave
+}
+
 // waveTitle returns a text such as "wave 1 of 4 (canary=true)".
 func (c WaveProgress) waveTitle(wave uint) string {
-	selector := c.Waves[wave-1].Selector
-	if selector == "" {
-		selector = "all other hosts"
+	selector := cmp.Or(c.Waves[wave-1].Selector, "all other hosts")
+	number, all := c.shownNumber(wave)
+	if all == 1 {
+		return "the only wave (" + selector + ")"
 	}
-	return fmt.Sprintf("wave %d of %d (%s)", wave, len(c.Waves), selector)
+	return fmt.Sprintf("wave %d of %d (%s)", number, all, selector)
 }
 
 // Entered returns the message for the start of a stage, including how the stage ends.
@@ -267,6 +296,10 @@ func (c WaveProgress) isCheckInDoubt() bool {
 
 func (c WaveProgress) describeWave(p Position) string {
 	title := c.waveTitle(p.Wave)
+	if p.State == whyinfo.WaveWaiting {
+		title = c.waveTitle(c.nextWithHosts(p.Wave))
+	}
+
 	switch {
 	case c.Stage.Failed:
 		return title + " has failed its check"

@@ -1,6 +1,7 @@
 package daemonset
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -100,6 +101,7 @@ func (b whyBuilder) describeHost(w Status, node *corev1.Node) whyinfo.Host {
 	}
 	h.Since = timeOrNil(since)
 	h.LastStop = w.LastStop
+	h.TurnSeconds = w.LastTurn.Seconds()
 	h.Until = timeOrNil(w.waitEnd())
 	h.FailsAt = timeOrNil(w.Trial.FailsAt)
 	h.Reason, h.Message = b.hostReason(w)
@@ -267,6 +269,11 @@ func (b whyBuilder) hostReason(w Status) (reason, message string) {
 		return "", "the existing pod keeps running, but no new pod would be created on this host"
 	case w.Code != CodeNone:
 		reason = w.Code.String()
+	}
+
+	if wave := w.reportedWave(); w.Code == CodeWave && wave <= uint(len(b.course.Empty)) {
+		number, all := b.course.shownNumber(wave)
+		w.Detail, w.Reason = fmt.Sprintf("%d/%d", number, all), ""
 	}
 	return reason, w.Explain(b.ds.Name)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -26,7 +27,11 @@ func (b whyBuilder) describeRollout() whyinfo.Rollout {
 	r := whyinfo.Rollout{Desired: s.DesiredNumberScheduled, Updated: b.judgment.UpToDate, Available: s.NumberAvailable}
 	r.RevisionHash, r.Revision = b.currentRevision()
 	r.Files = revisionmeta.FilesOfChange(b.ds, b.history)
+	r.TurnSeconds = b.averageTurn().Seconds()
 	r = b.describeState(r)
+	if r.State == reasons.Progressing && b.course.Update.Kind == revisionmeta.Change {
+		_, r.Undo = b.undoAdvice()
+	}
 
 	unstable := b.matchingHosts((*Status).isUnstable)
 	if len(unstable) > 0 {
@@ -40,6 +45,18 @@ func (b whyBuilder) describeRollout() whyinfo.Rollout {
 	}
 	r.Message += b.rolledBack()
 	return b.describeDelay(r)
+}
+
+// averageTurn returns how long the hosts that have measured it need to replace a pod; 0 if none has.
+func (b whyBuilder) averageTurn() time.Duration {
+	var sum, count time.Duration
+	for i := range b.statuses {
+		if s := &b.statuses[i]; s.Placed && s.LastTurn > 0 {
+			sum += s.LastTurn
+			count++
+		}
+	}
+	return (sum / max(count, 1)).Truncate(turnUnit)
 }
 
 // describeState adds the verdict about the current revision. The statuses only refine it: hosts that reboot are expected back, and a fault

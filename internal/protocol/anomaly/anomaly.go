@@ -5,6 +5,8 @@ package anomaly
 import (
 	"cmp"
 	"time"
+
+	"github.com/picketd/picket/internal/protocol/instant"
 )
 
 // Interval is the time between two measurements of a pod.
@@ -20,6 +22,9 @@ const (
 	minWindow = 15 * time.Second
 	maxWindow = Retention / 2
 )
+
+// LeastTime is how long the comparison with an old pod takes, however short the soak time is.
+const LeastTime = trafficGrace + minErrorSpan
 
 // SoakOf returns the time for which the pods of a wave are compared. A wave that lasts until its promotion has no soak time of its own.
 func SoakOf(waveSoak time.Duration) time.Duration { return cmp.Or(waveSoak, 2*time.Minute) }
@@ -70,13 +75,16 @@ func (s Signal) withAnomaly(message, brief string) Signal {
 
 // Result is a comparison, and the response of route.Comparison.
 type Result struct {
-	At        time.Time `json:"at"`
-	Pending   bool      `json:"pending,omitempty"`
-	Sent      Signal    `json:"sentBytesPerSecond"`
-	Errors    Signal    `json:"errorLinesPerMinute"`
-	Neighbors Signal    `json:"neighbors"`
-	CPU       Signal    `json:"cpuCores"`
-	Memory    Signal    `json:"memoryBytes"`
+	At      time.Time `json:"at"`
+	Pending bool      `json:"pending,omitempty"`
+	// End is from when the new pod has been observed for long enough; zero if there is nothing to compare it with.
+	End time.Time `json:"end,omitzero"`
+
+	Sent      Signal `json:"sentBytesPerSecond"`
+	Errors    Signal `json:"errorLinesPerMinute"`
+	Neighbors Signal `json:"neighbors"`
+	CPU       Signal `json:"cpuCores"`
+	Memory    Signal `json:"memoryBytes"`
 	// Pressure is zero unless it is an anomaly.
 	Pressure Signal `json:"pressure,omitzero"`
 	// FailingNeighbors are the DaemonSets of an anomaly of Neighbors.
@@ -173,8 +181,9 @@ func Compare(in Input, now time.Time) Result {
 	if in.NoBaseline != "" {
 		r.Sent, r.Errors = r.Sent.with(NotCompared, in.NoBaseline), r.Errors.with(NotCompared, in.NoBaseline)
 	} else {
-		observed := min(now.Sub(in.Started)-trafficGrace, now.Sub(in.Observed))
-		r.Pending = observed < max(window-Interval, minErrorSpan) // the last measurement precedes the end of the soak time
+		began := instant.Max(in.Started.Add(trafficGrace), in.Observed)
+		r.End = began.Add(max(window-Interval, minErrorSpan)) // the last measurement precedes the end of the soak time
+		r.Pending = now.Before(r.End)
 	}
 	r.Pending = r.Pending || len(awaitedNeighbors(in.Neighbors, in.Began, now)) > 0
 	if in.IsReturn {

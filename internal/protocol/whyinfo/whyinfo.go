@@ -3,6 +3,7 @@ package whyinfo
 
 import (
 	"slices"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -64,10 +65,17 @@ type Rollout struct {
 	Restored int32 `json:"restored,omitempty"`
 	// Files names the manifest files that made the last change, if files made it.
 	Files string `json:"files,omitempty"`
+	// Undo is the command that returns to the last good revision, while a user's change is in progress.
+	Undo string `json:"undo,omitempty"`
+	// TurnSeconds is the average of Host.TurnSeconds, over the hosts that have measured it.
+	TurnSeconds float64 `json:"turnSeconds,omitempty"`
 }
 
 // RestoredPods returns Restored. The last release reports that number as Updated.
 func (r Rollout) RestoredPods() int32 { return max(r.Restored, r.Updated) }
+
+// Turn returns TurnSeconds.
+func (r Rollout) Turn() time.Duration { return time.Duration(r.TurnSeconds * float64(time.Second)) }
 
 // Image is the digest that all hosts use for a tag.
 type Image struct {
@@ -119,6 +127,8 @@ type Host struct {
 	Stop *stopped.Stop `json:"stop,omitempty"`
 	// LastStop is set if the predecessor of the host's pod did not stop cleanly.
 	LastStop exits.Outcome `json:"lastStop,omitzero"`
+	// TurnSeconds is how long the update to the host's pod took, from the stop of the old pod until the new pod was available.
+	TurnSeconds float64 `json:"turnSeconds,omitempty"`
 }
 
 // Wave describes one wave of a rollout. WhyHost.Wave assigns the hosts to it.
@@ -136,6 +146,16 @@ type Wave struct {
 	Available int32 `json:"available"`
 	// Until is the earliest end of a wave that is soaking.
 	Until *metav1.Time `json:"until,omitempty"`
+}
+
+// WithHosts returns the waves that an update does not skip. It waits in a first wave that has no hosts.
+func WithHosts(waves []Wave) (kept []Wave) {
+	for i, w := range waves {
+		if i == 0 || w.Hosts > 0 {
+			kept = append(kept, w)
+		}
+	}
+	return kept
 }
 
 // These are the states of a wave, besides reasons.Soaking (its pods have to stay available for some time) and reasons.Held (its hosts are

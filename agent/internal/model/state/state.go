@@ -295,6 +295,8 @@ type Memory struct {
 	HeldPorts []corev1.ContainerPort `json:",omitempty"`
 	// Pressure is absent if an earlier release has created the pod. Pressure then does not hold its wave.
 	Pressure PressureWatch `json:",omitzero"`
+	// Turn is absent until this release has updated the pod.
+	Turn TurnTime `json:",omitzero"`
 }
 
 // BeginsTurn reports whether the change from m to now begins the host's turn in an update. That must be on disk before it is announced.

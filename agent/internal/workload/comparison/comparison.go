@@ -66,6 +66,7 @@ type subject struct {
 	kept              bool // see daemonset.Pod
 	phase             phase
 	soak              time.Duration
+	isDue             bool   // the comparison can end, so it must not wait for the next interval
 	ran               string // see ranEverywhere
 	pressure          anomaly.Signal
 }
@@ -99,6 +100,8 @@ func (m *Manager) Follow(name types.NamespacedName, d *specs.Entry) {
 		return
 	}
 	s := m.subjectOf(d)
+	r := m.results[name]
+	s.isDue = r.pod == s.pod && !r.End.IsZero() && !m.Now().Before(r.End)
 	if s != m.subjects[name] && s.pod != "" {
 		chans.Signal(m.Wake)
 	}
@@ -141,7 +144,7 @@ func (m *Manager) StateOf(name types.NamespacedName, d *specs.Entry, pods []daem
 		return anomaly.Ignored
 	}
 	r := m.resultOf(name)
-	hasResult := slices.ContainsFunc(pods, func(p daemonset.Pod) bool { return p.UID == string(r.pod) && !p.Terminating })
+	hasResult := r.isAboutOneOf(pods)
 	isKept := len(pods) == 1 && pods[0].Kept
 	isOnTrial := hasResult && r.unproven
 	switch {
@@ -178,11 +181,24 @@ func (m *Manager) ReportWarning(name types.NamespacedName, d *specs.Entry, s *da
 	}
 }
 
+// EndOf returns daemonset.Observed.ComparisonEnd.
+func (m *Manager) EndOf(name types.NamespacedName, pods []daemonset.Pod) time.Time {
+	if r := m.resultOf(name); r.isAboutOneOf(pods) {
+		return r.End
+	}
+	return time.Time{}
+}
+
+func (r result) isAboutOneOf(pods []daemonset.Pod) bool {
+	return slices.ContainsFunc(pods, func(p daemonset.Pod) bool { return p.UID == string(r.pod) && !p.Terminating })
+}
+
 func (r result) hasFindings() bool { return len(r.Findings()) > 0 }
 
 // plansLike reports whether the loop derives the same status from both results.
 func (r result) plansLike(other result, now time.Time) bool {
-	return r.stateAt(now) == other.stateAt(now) && r.hasFindings() == other.hasFindings() && r.Brief() == other.Brief()
+	hasSameFindings := r.hasFindings() == other.hasFindings() && r.Brief() == other.Brief()
+	return r.stateAt(now) == other.stateAt(now) && r.End.Equal(other.End) && hasSameFindings
 }
 
 func (r result) stateAt(now time.Time) anomaly.State {

@@ -16,6 +16,7 @@ import (
 	"github.com/picketd/picket/agent/internal/model/objects"
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/sys/chans"
 )
@@ -35,6 +36,7 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 	memory := d.Memory
 	memory.Failures, memory.Evictions, memory.Rollout = decision.Failures, decision.Evictions, decision.Memory
 	memory.Pressure = m.Comparison.NextPressureWatch(d, decision.Actions)
+	memory.Turn = d.Memory.Turn.After(d.Memory.Rollout.Updating, &decision, specs.CurrentRevision(d.Revisions), now)
 	beginsTurn := d.Memory.BeginsTurn(memory)
 	if err := m.saveMemory(name, d, memory); err != nil {
 		d.WakeUpBy(now.Add(core.Tick))
@@ -65,6 +67,11 @@ func (m *Manager) executeDecision(ctx context.Context, name types.NamespacedName
 		d.OwnStatus = decision.Status
 		m.forgetWhenGone(name, d)
 		return
+	}
+
+	if decision.Status.HasPod && fleetlevel.Level13.EnabledAt(m.Fleet.Level()) {
+		decision.Status.LastStop = m.localPods.Pods.LastStops[name]
+		decision.Status.LastTurn = memory.Turn.Of(decision.Status.Revision)
 	}
 
 	// The event and the recipients depend on how the status has changed, so they come before SetOwnStatus.

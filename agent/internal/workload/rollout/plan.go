@@ -16,7 +16,6 @@ import (
 	"github.com/picketd/picket/agent/internal/model/state"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
-	"github.com/picketd/picket/internal/protocol/fleetlevel"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/spec/protect"
 )
@@ -115,9 +114,6 @@ func (m *Manager) planDaemonSet(ctx context.Context, name types.NamespacedName, 
 	level12.SetBit(&decision, &view, observed)
 	m.Comparison.NameAnomaly(name, d, &decision.Status)
 	m.Comparison.ReportWarning(name, d, &decision.Status)
-	if decision.Status.HasPod && fleetlevel.Level13.EnabledAt(m.Fleet.Level()) {
-		decision.Status.LastStop = m.localPods.Pods.LastStops[name]
-	}
 
 	// The pace excludes the disk writes of executeDecision. A host that no status lets act can collect statuses for longer.
 	d.PlanPace = m.PaceSince(began)

@@ -73,6 +73,7 @@ func (m *Manager) observeHost(name types.NamespacedName, d *specs.Entry, tentati
 	observed.LostDisk = m.mayHaveLostDisk(d)
 
 	observed.Comparison = m.Comparison.StateOf(name, d, observed.Pods)
+	observed.ComparisonEnd = m.Comparison.EndOf(name, observed.Pods)
 	observed.Pressure = m.Comparison.PressureOf(d)
 	return observed
 }
