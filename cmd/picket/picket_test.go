@@ -119,6 +119,7 @@ func why(name types.NamespacedName) (*whyinfo.Why, error) {
 		answer.Rollout = whyinfo.Rollout{
 			State: reasons.Held, Message: "held: 2 of 9 pods are updated; wave 2 of 3 (zone=a) is updated and awaits promotion", Command: "picket rollout promote ds/waves",
 		}
+		answer.Rollout.TurnSeconds = 30
 		answer.Waves = []whyinfo.Wave{
 			{Selector: "canary=true", State: reasons.Soaking, SoakSeconds: 600, Hosts: 1, Updated: 1, Available: 1, Until: &end},
 			{Selector: "zone=a", State: reasons.Held, Hold: true, Hosts: 1, Updated: 1, Available: 1},

@@ -79,14 +79,35 @@ func (c Comparison) String() string {
 	add := func(title, old, current, verdict string) {
 		lines = append(lines, strings.TrimRight(fmt.Sprintf("  %-15s %-12s %-12s %s", title, old, current, verdict), " "))
 	}
-	add("SIGNAL", "OLD POD", "NEW POD", "RESULT")
-	for _, row := range c.Rows() {
+	for i, row := range c.Rows() {
+		if i == 0 {
+			add("SIGNAL", "OLD POD", "NEW POD", "RESULT")
+		}
 		add(row.Signal, row.Old, row.New, row.Result)
 	}
 	for _, line := range c.ErrorLines() {
 		lines = append(lines, "  | "+line)
 	}
+	if len(c.Findings()) == 0 {
+		lines = append(lines, c.describeGaps()...)
+	}
 	return strings.Join(lines, "\n")
+}
+
+// describeGaps says why a signal that could show an anomaly lacks the evidence.
+func (c Comparison) describeGaps() (lines []string) {
+	add := func(subject string, s anomaly.Signal) {
+		if s.Verdict == anomaly.NotCompared {
+			lines = append(lines, "  "+subject+" not compared: "+oneLine(s.Message))
+		}
+	}
+	if c.Sent.Message == c.Errors.Message {
+		add("The pods are", c.Sent)
+		return lines
+	}
+	add("Sent bytes are", c.Sent)
+	add("Error lines are", c.Errors)
+	return lines
 }
 
 // ComparisonRow is one signal of a comparison, as text.
@@ -98,9 +119,13 @@ type ComparisonRow struct {
 	IsAnomaly bool   `json:"isAnomaly,omitempty"`
 }
 
-// Rows returns the signals of the comparison.
+// Rows returns the signals that show an anomaly, or are known of both pods.
 func (c Comparison) Rows() (rows []ComparisonRow) {
 	add := func(title, old, current string, s anomaly.Signal) {
+		hasBothValues := s.Old != nil && s.New != nil
+		if !hasBothValues && s.Verdict != anomaly.Anomaly {
+			return
+		}
 		canHold := s.Verdict == anomaly.Anomaly && !s.WarnsOnly
 		rows = append(rows, ComparisonRow{Signal: title, Old: old, New: current, Result: describeVerdict(s), IsAnomaly: canHold})
 	}
@@ -123,9 +148,7 @@ func (c Comparison) Rows() (rows []ComparisonRow) {
 		add(row.title, cell(row.Old), cell(row.New), row.Signal)
 	}
 	add("Other daemons", "", "", c.Neighbors)
-	if c.Pressure.Verdict == anomaly.Anomaly {
-		add("Host pressure", "", "", c.Pressure)
-	}
+	add("Host pressure", "", "", c.Pressure)
 	return rows
 }
 
@@ -137,18 +160,13 @@ func (c Comparison) ErrorLines() (lines []string) {
 	return lines
 }
 
+// describeVerdict is "" without an anomaly. Many bad changes have none, so any other text would read as a passed test.
 func describeVerdict(s anomaly.Signal) string {
-	switch s.Verdict {
-	case "":
-		return "not judged"
-	case anomaly.Normal:
-		return "no anomaly"
-	case anomaly.Anomaly:
-		if s.WarnsOnly {
-			return "warning, holds no update: " + oneLine(s.Message)
-		}
-		return "ANOMALY: " + oneLine(s.Message)
-	case anomaly.NotCompared:
+	switch {
+	case s.Verdict != anomaly.Anomaly:
+		return ""
+	case s.WarnsOnly:
+		return "warning, holds no update: " + oneLine(s.Message)
 	}
-	return "not compared: " + oneLine(s.Message)
+	return "ANOMALY: " + oneLine(s.Message)
 }

@@ -49,7 +49,7 @@ func (s *Status) addImages(list []whyinfo.FleetImage, sets []DaemonSet, nodes []
 func (s *Status) addTagLookup(ds *appsv1.DaemonSet, why *whyinfo.Why, line *DaemonSetLine) {
 	c, command := ConditionOf(ds, daemonset.ConditionImages), whyCommand(ds)
 	switch c.Reason {
-	case reasons.ImportedImage, reasons.LocalImages:
+	case reasons.LocalImages:
 		line.Message, line.Command = c.Message, command
 	case reasons.FallbackImage, reasons.RegistryRefused, reasons.RegistryUnreachable:
 		runsEverywhere := isComplete(ds) || IsDoneWhereReachable(ds, true)

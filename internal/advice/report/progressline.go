@@ -43,15 +43,18 @@ func (s *Status) describeErrors(why *whyinfo.Why, now time.Time) (text string) {
 	return text
 }
 
-// NextCommand returns a line with the command of a rollout. The command of a failed update does not continue that update.
-func NextCommand(r whyinfo.Rollout) string {
+// NextCommand returns a line with the command of a rollout.
+func NextCommand(r whyinfo.Rollout) string { return CommandLabel(r) + ": " + r.Command }
+
+// CommandLabel introduces the command of a rollout. The command of a failed update does not continue that update.
+func CommandLabel(r whyinfo.Rollout) string {
 	switch r.State {
 	case reasons.NoHosts:
-		return "To check the hosts, run: " + r.Command
+		return "To check the hosts, run"
 	case reasons.Blocked, reasons.RolledBack:
-		return "Suggested command: " + r.Command
+		return "Suggested command"
 	}
-	return "To continue, run: " + r.Command
+	return "To continue, run"
 }
 
 func countedProgress(d DaemonSetLine) string {

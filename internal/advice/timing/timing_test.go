@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	"sigs.k8s.io/yaml"
@@ -75,24 +76,31 @@ func TestCutGracePeriods(t *testing.T) {
 }
 
 func TestOfUpdate(t *testing.T) {
+	const turn = 30 * time.Second
+	slowProbe := "minReadySeconds: 10, " + podWith("readinessProbe: {initialDelaySeconds: 20}")
 	for _, c := range []struct {
 		annotations, spec string
 		hosts             []int
+		measured          time.Duration
 		want              string
 	}{
-		{"", "", []int{1, 1, 2}, "about 5m (soak time 3m, pod starts 4 x an estimated 30s)"},
-		{"", "", []int{0, 0, 4}, "about 4m ("},
-		{"", "", []int{1, 0, 0}, "about 2m30s ("},
-		{"", "updateStrategy: {rollingUpdate: {maxUnavailable: 10%}}", []int{1, 10, 89}, "starts 11 x"},
-		{"", "updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 2}}", []int{1, 0, 3}, "starts 3 x"},
-		{"", "minReadySeconds: 10, " + podWith("readinessProbe: {initialDelaySeconds: 20}"), []int{1, 0, 3}, "about 6m ("},
-		{"picket.io/wave-soak: Hold", "", []int{1, 0, 3}, "about 2m, plus the wait"},
-		{"", "updateStrategy: {type: OnDelete}", []int{1, 0, 3}, ""},
-		{"", "", []int{0, 0, 0}, ""},
+		{"", "", []int{1, 1, 2}, turn, "about 5m (soak time 3m, pod replacements 4 x a measured 30s)"},
+		{"", "", []int{1, 0, 2}, 700 * time.Millisecond, "about 2m2s (soak time 2m, pod replacements 3 x a measured 0.7s)"},
+		{"", "", []int{1, 0, 0}, 12 * time.Minute, "about 14m ("},
+		{"", "", []int{0, 0, 4}, turn, "about 4m ("},
+		{"", "", []int{1, 0, 3}, 0, "more than 2m (no host has measured"},
+		{"", "updateStrategy: {rollingUpdate: {maxUnavailable: 10%}}", []int{1, 10, 89}, turn, "replacements 11 x"},
+		{"", "updateStrategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 2}}", []int{1, 0, 3}, turn, "replacements 3 x"},
+		{"", slowProbe, []int{1, 0, 3}, time.Minute, "about 6m ("},
+		{"", slowProbe, []int{1, 0, 3}, time.Second, "more than 4m ("}, // the manifest has added the delays
+		{"picket.io/wave-soak: Hold", "", []int{1, 0, 3}, turn, "about 2m, plus the wait"},
+		{"picket.io/wave-soak: 10s, picket.io/on-anomaly: Hold", "", []int{1, 0, 0}, turn, "about 1m30s ("},
+		{"", "updateStrategy: {type: OnDelete}", []int{1, 0, 3}, turn, ""},
+		{"", "", []int{0, 0, 0}, turn, ""},
 	} {
 		ds := daemonSet(t, c.annotations, c.spec)
 		protect.Copy{Values: protectedFleet}.Store(&ds.ObjectMeta)
-		if got, ok := OfUpdate(ds, c.hosts); ok != (c.want != "") || !strings.Contains(got.String(), c.want) {
+		if got, ok := OfUpdate(ds, c.hosts, c.measured); ok != (c.want != "") || !strings.Contains(got.String(), c.want) {
 			t.Errorf("%+v: %s (%t)", c, got, ok)
 		}
 	}

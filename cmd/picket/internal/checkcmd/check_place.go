@@ -90,7 +90,7 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 					if err := r.addSettings(ctx, i, ref, ds, t); err != nil {
 						return err
 					}
-					r.addWaves(i, ds, t)
+					r.addWaves(ctx, i, ds, t)
 					r.addGates(ctx, i, ds, t)
 					if err := r.addApplyWarnings(ctx, i, ref, ds, t); err != nil {
 						return err
@@ -140,7 +140,7 @@ func placementOf(ref manifest.Ref, ds *appsv1.DaemonSet, nodes []*corev1.Node) p
 }
 
 // addWaves adds the waves to the DaemonSet's placement, which is the file's last placement, and warns about empty waves.
-func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
+func (r *checkReport) addWaves(ctx context.Context, file int, ds *appsv1.DaemonSet, t *checkTarget) {
 	placements := r.Files[file].Placements
 	p := &placements[len(placements)-1]
 	for _, w := range daemonset.HostsByWave(ds, t.nodes) {
@@ -151,7 +151,7 @@ func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
 		}
 	}
 	if !p.isJob && t.client != nil {
-		p.addDuration(ds)
+		p.addDuration(ctx, ds, t)
 	}
 }
 

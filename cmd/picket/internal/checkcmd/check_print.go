@@ -98,8 +98,9 @@ func (p placement) String() string {
 		text += "    is protected: " + protect.Describe(p.Settings) + "\n"
 	}
 	if len(p.Waves) > 0 && len(p.Hosts) > 0 {
-		text += "    " + proceeds + " in " + cli.Pluralize(len(p.Waves), "wave") + "\n"
-		for i, w := range p.Waves {
+		waves := p.shownWaves()
+		text += "    " + proceeds + " in " + cli.Pluralize(len(waves), "wave") + "\n"
+		for i, w := range waves {
 			text += fmt.Sprintf("      %d. %s\n", i+1, w)
 		}
 	}
@@ -112,6 +113,23 @@ func (p placement) String() string {
 	return text + p.formatGates()
 }
 
+// shownWaves omits the later waves that a small fleet leaves empty. A selector without hosts stays, because it may be misspelled.
+func (p placement) shownWaves() (shown []checkedWave) {
+	first, _ := protect.ParseShare(p.Waves[0].Selector)
+	if first.Hosts >= len(p.Hosts) {
+		return p.Waves[:1]
+	}
+
+	for i, w := range p.Waves {
+		share, _ := protect.ParseShare(w.Selector)
+		mayBeEmpty := i > 0 && (share.Percent > 0 || w.Selector == "")
+		if len(w.Hosts) > 0 || !mayBeEmpty {
+			shown = append(shown, w)
+		}
+	}
+	return shown
+}
+
 // String returns "canary=true: 3 hosts (host-01, host-02, host-03), until picket rollout promote".
 func (w checkedWave) String() string {
 	text := cmp.Or(w.Selector, "all other hosts") + ": "
@@ -120,8 +138,6 @@ func (w checkedWave) String() string {
 		text += "chosen with the update"
 	case share.Hosts > 0:
 		text += "so far " + daemonset.Named(w.Hosts)
-	case len(w.Hosts) == 0 && share.Percent > 0:
-		return text + "no hosts"
 	case len(w.Hosts) == 0:
 		return text + "NO HOSTS"
 	default:

@@ -1,10 +1,12 @@
 package checkcmd
 
 import (
+	"context"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 
+	"github.com/picketd/picket/cmd/picket/internal/cli"
 	"github.com/picketd/picket/internal/advice/timing"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/spec/protect"
@@ -27,12 +29,17 @@ func (r *checkReport) addTimingWarnings(files []manifest.CheckedFile) {
 }
 
 // addDuration adds the expected duration of an update to a placement that has its waves.
-func (p *placement) addDuration(ds *appsv1.DaemonSet) {
+func (p *placement) addDuration(ctx context.Context, ds *appsv1.DaemonSet, t *checkTarget) {
+	if len(p.Waves) == 0 {
+		return
+	}
 	hosts := make([]int, len(p.Waves))
 	for i, w := range p.Waves {
 		hosts[i] = len(w.Hosts)
 	}
-	if e, ok := timing.OfUpdate(ds, hosts); ok {
+
+	measured := cli.FetchTurn(ctx, t.client.Discovery().RESTClient(), ds)
+	if e, ok := timing.OfUpdate(ds, hosts, measured); ok {
 		p.ExpectedSeconds, p.duration = int64(e.Total()/time.Second), e.String()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -152,6 +153,16 @@ func RequestWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedNam
 // FetchWhy returns the state of a DaemonSet on each host.
 func FetchWhy(ctx context.Context, f cmdutil.Factory, name types.NamespacedName) (*whyinfo.Why, error) {
 	return DecodeWhy(RequestWhy(ctx, f, name, false))
+}
+
+// FetchTurn returns how long the hosts have needed to replace the pod of a DaemonSet; 0 if that is unknown, as for a new DaemonSet.
+func FetchTurn(ctx context.Context, client rest.Interface, ds *appsv1.DaemonSet) time.Duration {
+	var why whyinfo.Why
+	request := client.Get().AbsPath(route.DaemonSetWhy.Path(ds.Namespace, ds.Name)).Param("omit", "well")
+	if err := decodeResponse(request.SetHeader("Accept", "application/json").Do(ctx), &why); err != nil {
+		return 0 // the estimate then says that it lacks the time
+	}
+	return why.Rollout.Turn()
 }
 
 // FetchMisscheduled returns the hosts that keep a pod of a DaemonSet that no longer selects them. Most DaemonSets need no request.

@@ -6,6 +6,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
@@ -72,7 +74,7 @@ func NewPlanCommand(f cmdutil.Factory, streams genericiooptions.IOStreams) *cobr
 			if err != nil {
 				return err
 			}
-			p, err := newPlan(c, state)
+			p, err := planWithTimes(cmd.Context(), f, c, state)
 			if err != nil {
 				return err
 			}
@@ -90,6 +92,8 @@ type fleet struct {
 	objects map[manifest.Ref]manifest.Object
 	// misscheduled has the hosts that keep a pod of a DaemonSet in spite of a taint.
 	misscheduled map[manifest.Ref][]whyinfo.Host
+	// turns has how long the hosts have needed to replace the pod of a DaemonSet, if that is known.
+	turns map[manifest.Ref]time.Duration
 	// prunable are the objects whose files were removed earlier.
 	prunable []prune.Object
 }
@@ -119,6 +123,30 @@ func fetchFleet(ctx context.Context, f cmdutil.Factory, c change) (*fleet, error
 		return nil, err
 	}
 	return state, state.fetchMisscheduled(ctx, f)
+}
+
+// planWithTimes makes the plan twice if DaemonSets restart, because only these need the times that hosts have measured.
+func planWithTimes(ctx context.Context, f cmdutil.Factory, c change, state *fleet) (plan, error) {
+	p, err := newPlan(c, state)
+	if err != nil {
+		return p, err
+	}
+	client, err := f.RESTClient()
+	if err != nil {
+		return p, err
+	}
+
+	state.turns = map[manifest.Ref]time.Duration{}
+	for ref, object := range state.objects {
+		restarts := func(s step) bool { return s.Action == actionRestart && s.Object == ref.String() }
+		if ds, ok := object.(*appsv1.DaemonSet); ok && slices.ContainsFunc(p.Steps, restarts) {
+			state.turns[ref] = cli.FetchTurn(ctx, client, ds)
+		}
+	}
+	if len(state.turns) == 0 {
+		return p, nil
+	}
+	return newPlan(c, state)
 }
 
 func (s *fleet) fetchMisscheduled(ctx context.Context, f cmdutil.Factory) error {

@@ -193,10 +193,11 @@ func (p *planner) addCourse(s *step, ds *appsv1.DaemonSet) {
 	for i, w := range waves {
 		sizes[i] = len(w.Hosts)
 	}
-	estimate, hasWaves := timing.OfUpdate(ds, sizes)
+	measured := p.fleet.turns[manifest.RefOf(ds)]
+	estimate, hasWaves := timing.OfUpdate(ds, sizes, measured)
 	switch chosen := protect.CanaryCount(ds.Annotations); {
 	case !hasWaves:
-		estimate = timing.WithoutWaves(ds, len(s.Hosts))
+		estimate = timing.WithoutWaves(ds, len(s.Hosts), measured)
 		s.Message += ", without a canary"
 	case sizes[0] > 0:
 		s.Canaries = waves[0].Hosts
@@ -208,7 +209,9 @@ func (p *planner) addCourse(s *step, ds *appsv1.DaemonSet) {
 		s.Message += ", but its first wave has no host"
 	}
 	s.ExpectedSeconds = int64(estimate.Total() / time.Second)
-	s.Message += "; " + estimate.String()
+	if text := estimate.String(); text != "" {
+		s.Message += "; " + text
+	}
 	if s.Action == actionRestart && !window.Of(ds.Annotations).IsZero() {
 		s.Message += ", within its maintenance window"
 	}

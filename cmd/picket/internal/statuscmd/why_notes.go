@@ -34,7 +34,7 @@ func printWhyNotes(ctx context.Context, f cmdutil.Factory, why *whyinfo.Why, out
 	for i, w := range why.Waves {
 		hosts[i] = int(w.Hosts)
 	}
-	if estimate, ok := timing.OfUpdate(ds, hosts); ok {
+	if estimate, ok := timing.OfUpdate(ds, hosts, why.Rollout.Turn()); ok && estimate.String() != "" {
 		fmt.Fprintf(out, "\nDuration: %s\n", estimate)
 	}
 	if text := report.DescribeComparisons(cli.FetchComparisons(ctx, f, why)); text != "" {

@@ -68,12 +68,15 @@ func printWhy(why *whyinfo.Why, wide bool, now time.Time, out io.Writer) error {
 }
 
 func describeImage(i whyinfo.Image) string {
+	if i.Reason == reasons.ImportedImage {
+		return "Image " + i.Reference + ": " + i.Digest + " (imported)\n"
+	}
 	return "Image " + i.Reference + ": " + cmp.Or(i.Message, i.Digest, "not pinned to a digest, so each host follows the container's imagePullPolicy") + "\n"
 }
 
 // lacksRegistry reports whether a lookup has failed as it always does in a fleet without a registry. That is rarely why a pod fails.
 func lacksRegistry(i whyinfo.Image) bool {
-	return slices.Contains([]string{reasons.ImportedImage, reasons.LocalImages, reasons.RegistryUnreachable}, i.Reason)
+	return slices.Contains([]string{reasons.LocalImages, reasons.RegistryUnreachable}, i.Reason)
 }
 
 // printFailedLookups prints the images that printWhy has left out.
@@ -178,10 +181,12 @@ func printGroups(why *whyinfo.Why, now time.Time, out io.Writer) error {
 func printWaves(why *whyinfo.Why, out io.Writer) error {
 	r := why.Rollout
 	restored := r.State == reasons.RolledBack && r.RestoredPods() == r.Desired // done waves would suggest that the failed revision has passed them
-	if len(why.Waves) == 0 || restored || r.State == reasons.Complete || r.State == reasons.NoHosts {
+	waves := whyinfo.WithHosts(why.Waves)
+	isOver := restored || r.State == reasons.Complete || r.State == reasons.NoHosts
+	if len(waves) < 2 || isOver {
 		return nil
 	}
-	return printWaveTable(why.Waves, "UPDATED\tAVAILABLE", "picket why ds/"+why.Name+report.NamespaceFlag(why.Namespace), out)
+	return printWaveTable(waves, "UPDATED\tAVAILABLE", "picket why ds/"+why.Name+report.NamespaceFlag(why.Namespace), out)
 }
 
 // printWaveTable prints a line for each wave. If there are too many waves, it omits the completed and the last waves. columns are the
