@@ -176,7 +176,7 @@ linters:
             - github.com/picketd/picket/cmd/picket/internal/failover$
         commands: # they share code through cli
           list-mode: lax
-          files: ["**/cmd/picket/internal/{checkcmd,createcmd,datacmd,jobcmd,pkicmd,plancmd}/*.go", "!$test"]
+          files: ["**/cmd/picket/internal/{checkcmd,createcmd,datacmd,jobcmd,pkicmd,plancmd,rolloutview}/*.go", "!$test"]
           deny: *commands
           allow:
             - github.com/picketd/picket/cmd/picket/internal/cli$
@@ -204,6 +204,7 @@ linters:
           deny: *commands
           allow:
             - github.com/picketd/picket/cmd/picket/internal/checkcmd$
+            - github.com/picketd/picket/cmd/picket/internal/rolloutview$
             - *convert
             - *deploy
             - github.com/picketd/picket/cmd/picket/internal/cli$

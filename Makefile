@@ -100,7 +100,7 @@ deps:
 	@scripts/install-deps.sh
 
 test-deps: deps
-	@scripts/install-deps.sh chromium=chromium certutil=libnss3-tools age=age jq=jq
+	@scripts/install-deps.sh chromium=chromium certutil=libnss3-tools age=age jq=jq tmux=tmux
 	@scripts/test-packages.sh
 	@scripts/axe
 

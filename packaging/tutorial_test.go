@@ -31,7 +31,8 @@ const tutorialPage = "../docs/tutorials/three-hosts.md"
 var withOneHost = strings.NewReplacer(
 	"host-02", "host-01",
 	"Fleet: prod", "Fleet: picket",
-	"3 of 3 pods are updated, 3 available", "1 of 1 pods are updated, 1 available",
+	"on 3 of 3 hosts", "on 1 of 1 host",
+	"on 3 hosts", "on 1 host",
 	"3       3       0", "1       1       0",
 	"3         3            3", "1         1            1",
 	"Doors: host-01 is the only door, so you cannot change the fleet while it is down. Add another door.\n"+
@@ -102,7 +103,7 @@ func (r *reader) awaitMissingConfigMap(t *testing.T) {
 	r.expect(t, firstHost, `picket protect --off >/dev/null
 		picket create daemonset hello --dry-run=client -o yaml --stop-timeout=1 -e GREETING=Hello busybox:1.35 sh -c 'echo $GREETING; sleep infinity' >hello.yaml
 		picket check hello.yaml && picket apply -f hello.yaml --wait`,
-		"...\nhello.yaml\n  daemonset/default/hello\n    would run on host-01\n...\ndefault/hello: 1 of 1 pods are updated, 1 available\n")
+		"...\nhello.yaml\n  daemonset/default/hello\n    would run on host-01\n...\n12:00:00 hello runs revision 1 on 1 of 1 host (1s)\n")
 	r.expect(t, firstHost, `sed -i 's/value: Hello/valueFrom: {configMapKeyRef: {name: hello, key: greeting}}/' hello.yaml
 		picket apply -f hello.yaml && picket wait --for=condition=RolloutBlocked ds/hello --timeout=2m && ! picket status`, `...
 default     hello       1         0            1           Blocked

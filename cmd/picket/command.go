@@ -105,7 +105,7 @@ func addPicketCommands(root *cobra.Command, conn *cli.Connection, streams generi
 	kubectlcmd.FailEndedWatches(root)
 	kubectlcmd.FailIncompleteCopies(root, f, streams)
 	hostcmd.AddHostFlags(root, f, conn, streams)
-	kubectlcmd.AddRolloutProgress(root, f, streams.ErrOut)
+	kubectlcmd.ExtendRolloutStatus(root, f, streams)
 	manifests := checkcmd.AddManifestCheck(root, streams)
 	checkcmd.RefuseLostText(root)
 	kubectlcmd.AddApplyWait(root, f, streams, manifests)

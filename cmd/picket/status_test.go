@@ -60,7 +60,8 @@ func TestTheCauseStandsAboveAFailedLookup(t *testing.T) {
 		for _, command := range []string{"status", "why web"} {
 			out, _ := outputOf(t, host, strings.Fields(command)...)
 			above, _, found := strings.Cut(out, lookup)
-			if !found || !strings.Contains(above, cause) {
+			isNews := reason != reasons.ImportedImage // the user has imported the image, because no registry has it
+			if found != isNews || !strings.Contains(above, cause) {
 				t.Errorf("%s with %s:\n%s", command, reason, out)
 			}
 		}

@@ -6,34 +6,27 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	appsv1 "k8s.io/api/apps/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/cli-runtime/pkg/resource"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/kubectl/pkg/cmd/apply"
-	"k8s.io/kubectl/pkg/cmd/rollout"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
-	"k8s.io/kubectl/pkg/polymorphichelpers"
 	"k8s.io/kubectl/pkg/util/templates"
 	"k8s.io/kubectl/pkg/validation"
 
 	"github.com/picketd/picket/cmd/picket/internal/checkcmd"
 	"github.com/picketd/picket/cmd/picket/internal/cli"
-	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/plan/daemonset"
-	"github.com/picketd/picket/internal/protocol/failure"
-	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/revisionmeta"
 )
 
@@ -45,6 +38,10 @@ func AddApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptio
 	flags.AddFlags(cmd)
 	cmd.Flags().Lookup("wait").Usage = "If true, wait until the DaemonSets are rolled out on all their hosts, the Jobs have finished, and deleted objects are gone."
 	cmd.Flags().Lookup("timeout").Usage = "How long to wait for each object. Zero means no limit for a rollout or a Job, and a default limit for a deletion."
+	cmd.Flags().Lookup("prune").Usage = "If true, delete the objects that a compose project no longer has. With manifests, delete the applied " +
+		"objects that match -l or --all, and are not in the files."
+	cmd.Long, _, _ = strings.Cut(cmd.Long, "\n\n Alpha Disclaimer: the --prune")
+	cmd.Example = strings.Replace(cmd.Example, "  # Note: --prune is still in Alpha\n", "", 1)
 	cmd.Example += "\n\n" + templates.Examples(`
 		# Apply the configuration in web.yaml, and wait until its DaemonSet is rolled out
 		kubectl apply -f web.yaml --wait
@@ -66,7 +63,7 @@ func AddApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptio
 			disableOpenAPI(o, cmd)
 		}
 		cmdutil.CheckErr(o.Validate())
-		if err = o.Run(); err != nil {
+		if err = runApply(cmd.Context(), f, o, g); err != nil {
 			fmt.Fprint(streams.ErrOut, cli.EscapeControls(checkcmd.ExplainUnservedKinds(err.Error())))
 		}
 		cmdutil.CheckErr(err)
@@ -78,43 +75,84 @@ func AddApplyWait(root *cobra.Command, f cmdutil.Factory, streams genericiooptio
 	}
 }
 
+// runApply runs kubectl's apply.
+func runApply(ctx context.Context, f cmdutil.Factory, o *apply.ApplyOptions, g *checkcmd.ManifestInput) error {
+	if o.DryRunStrategy != cmdutil.DryRunNone {
+		return o.Run()
+	}
+	client, err := f.KubernetesClientSet()
+	if err != nil {
+		return err
+	}
+	lines, err := newRevisedLines(ctx, client, g.Objects(o.Namespace))
+	if err != nil {
+		return err
+	}
+
+	lines.intercept(o)
+	err = o.Run()
+	return cmp.Or(err, lines.flush(ctx))
+}
+
 // followApplied prints advice about the applied Jobs and, with --wait, waits for them and for the rollouts.
-func followApplied(cmd *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, applied []*resource.Info) (err error) {
-	waits, timeout := cmdutil.GetFlagBool(cmd, "wait"), cmdutil.GetFlagDuration(cmd, "timeout")
+func followApplied(cmd *cobra.Command, f cmdutil.Factory, streams genericiooptions.IOStreams, applied []*resource.Info) error {
+	if cmdutil.GetFlagBool(cmd, "wait") {
+		return awaitApplied(cmd.Context(), f, streams.ErrOut, applied, cmdutil.GetFlagDuration(cmd, "timeout"))
+	}
 	for _, info := range applied {
-		j := jobOf(info)
-		if j != nil {
-			fmt.Fprint(streams.ErrOut, adviseOnJob(j, waits))
+		if j := jobOf(info); j != nil {
+			fmt.Fprint(streams.ErrOut, adviseOnJob(j, false))
 		}
-		switch {
-		case !waits:
-		case j != nil:
-			err = awaitAppliedJob(cmd.Context(), f, streams.ErrOut, j, timeout)
-		case info.Mapping.GroupVersionKind.Kind == manifest.KindDaemonSet:
-			err = awaitRollout(f, streams, awaitedRollout{types.NamespacedName{Namespace: info.Namespace, Name: info.Name}, hasOnDeleteStrategy(info), true}, timeout)
+	}
+	return nil
+}
+
+// awaitApplied waits for the Jobs and DaemonSets in their order, and then for the DaemonSets that the other objects restart.
+func awaitApplied(ctx context.Context, f cmdutil.Factory, errOut io.Writer, applied []*resource.Info, timeout time.Duration) error {
+	s, err := newWaitSession(f, errOut, timeout)
+	if err != nil {
+		return err
+	}
+	s.isApply = true
+
+	var rollouts []awaitedRollout
+	for _, info := range applied {
+		if isDaemonSet(info) {
+			name := types.NamespacedName{Namespace: info.Namespace, Name: info.Name}
+			rollouts = append(rollouts, awaitedRollout{NamespacedName: name, onDelete: hasOnDeleteStrategy(info), needsLiveConfig: true})
+		}
+	}
+	restarted, err := restartedBy(ctx, f, applied)
+	if err != nil {
+		return err
+	}
+	rollouts = append(rollouts, restarted...)
+	s.expect(ctx, rollouts)
+
+	awaitNext := func() error {
+		next := rollouts[0]
+		rollouts = rollouts[1:]
+		return s.await(ctx, next, rollouts)
+	}
+	for _, info := range applied {
+		if j := jobOf(info); j != nil {
+			fmt.Fprint(errOut, adviseOnJob(j, true))
+			err = awaitAppliedJob(ctx, f, errOut, j, timeout)
+		} else if isDaemonSet(info) {
+			err = awaitNext()
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if !waits {
-		return nil
-	}
-	restarted, err := restartedBy(cmd.Context(), f, applied)
-	for _, ds := range restarted {
-		if err := awaitRollout(f, streams, ds, timeout); err != nil {
-			return err
-		}
+	for len(rollouts) > 0 && err == nil {
+		err = awaitNext()
 	}
 	return err
 }
 
-// awaitedRollout is a daemon set that apply waits for.
-type awaitedRollout struct {
-	types.NamespacedName
-	onDelete bool
-	// needsLiveConfig makes earlier contents of a ConfigMap an error. It is false if these have nothing to do with the applied objects.
-	needsLiveConfig bool
+func isDaemonSet(info *resource.Info) bool {
+	return info.Mapping.GroupVersionKind.Kind == manifest.KindDaemonSet
 }
 
 // restartedBy returns the daemon sets that roll out the applied ConfigMaps and Secrets, unless they were applied too.
@@ -187,95 +225,6 @@ func disableOpenAPI(o *apply.ApplyOptions, cmd *cobra.Command) {
 	if !cmd.Flags().Changed("openapi-patch") {
 		o.OpenAPIPatch = false
 	}
-}
-
-// awaitRollout runs rollout status without its output, except for the message that the next wave needs a promotion. It adds why pods fail,
-// and warns if no host runs the daemon set.
-func awaitRollout(f cmdutil.Factory, streams genericiooptions.IOStreams, applied awaitedRollout, timeout time.Duration) error {
-	if applied.onDelete {
-		fmt.Fprintf(streams.ErrOut, "Warning: not waiting for daemon set %q: its update strategy is OnDelete, so its pods are replaced only when you delete them\n", applied.Name)
-		return nil
-	}
-	o := rollout.NewRolloutStatusOptions(genericiooptions.IOStreams{In: streams.In, Out: io.Discard, ErrOut: streams.ErrOut})
-	if err := o.Complete(f, []string{"daemonsets.apps/" + applied.Name}); err != nil {
-		return err
-	}
-	o.Namespace, o.Timeout = applied.Namespace, timeout
-	viewerOf, viewer := o.StatusViewerFn, (*progressViewer)(nil)
-	o.StatusViewerFn = func(mapping *meta.RESTMapping) (polymorphichelpers.StatusViewer, error) {
-		created, err := viewerOf(mapping)
-		viewer, _ = created.(*progressViewer)
-		if viewer != nil {
-			viewer.skipsAway = true
-			viewer.setTimeout(timeout)
-			viewer.logProgress()
-		}
-		return created, err
-	}
-	err := o.Run()
-	if viewer == nil {
-		return err
-	}
-	switch p, outdated := report.OutdatedConfig(&viewer.lastObserved); {
-	case !outdated:
-	case err != nil:
-		err = fmt.Errorf("%w\n%s", err, p.Message)
-	case applied.needsLiveConfig:
-		return fmt.Errorf("daemon set %q: %s\n    %s", applied.Name, p.Message, p.Command)
-	default:
-		fmt.Fprintf(cli.Escaping(streams.ErrOut), "Warning: daemon set %q: %s\n", applied.Name, p.Message)
-	}
-	fmt.Fprint(streams.ErrOut, cli.EscapeControls(viewer.heldMessage))
-	if err == nil {
-		warnOfUncleanStops(f, applied.NamespacedName, streams.ErrOut)
-	}
-	if err == nil && !report.HasNoHosts(&viewer.lastObserved) && report.ConditionOf(&viewer.lastObserved, daemonset.ConditionUnstable).Type == "" {
-		return nil
-	}
-	why, whyErr := cli.FetchWhy(context.Background(), f, applied.NamespacedName)
-	if whyErr != nil {
-		return cmp.Or(err, whyErr)
-	}
-	switch {
-	case err == nil:
-		fmt.Fprintf(cli.Escaping(streams.ErrOut), "Warning: daemon set %q: %s%s\n", why.Name, why.Rollout.Message, rolloutDetails(viewer.pods, why, &viewer.shown))
-		return nil
-	case wait.Interrupted(err): // kubectl gives no reason
-		err = fmt.Errorf("%w; picket why ds/%s%s: %s", err, why.Name, report.NamespaceFlag(why.Namespace), why.Rollout.Message)
-	}
-	if why.Failure != nil && report.ConditionOf(&viewer.lastObserved, failure.ConditionFailed).Type == "" {
-		err = fmt.Errorf("%w\nCause: %s", err, why.Failure) // a halt is published before a door has stored its cause
-	}
-	log := cli.DescribeFailureLog(context.Background(), f, why)
-	if why.Failure == nil && viewer.shown.has(anomalyKey) { // the log is the comparison of a hold
-		log = ""
-	}
-	limit := report.DescribeRestartLimit(&viewer.lastObserved, why.Failure, log)
-	return fmt.Errorf("%w%s%s%s", err, log, rolloutDetails(viewer.pods, why, &viewer.shown), limit)
-}
-
-// warnOfUncleanStops prints a warning if old pods have crashed or were killed while they stopped. That never fails an update.
-func warnOfUncleanStops(f cmdutil.Factory, name types.NamespacedName, out io.Writer) {
-	why, err := cli.DecodeWhy(cli.RequestWhy(context.Background(), f, name, true))
-	if err != nil {
-		return // the update has succeeded, and picket why shows the same
-	}
-	if message, command := report.DescribeUncleanStops(why); message != "" {
-		fmt.Fprintf(cli.Escaping(out), "Warning: daemon set %q: %s:\n    %s\n", name.Name, message, command)
-	}
-}
-
-// rolloutDetails returns further lines: one for each cause that the wait has not shown yet, or the next command if no host runs the daemon
-// set or an anomaly holds it.
-func rolloutDetails(pods report.Pods, why *whyinfo.Why, s *shown) (lines string) {
-	awaitsDecision := why.Failure == nil && why.Rollout.Command != "" && report.IsHeldByAnomaly(why)
-	if why.Rollout.State == reasons.NoHosts || awaitsDecision {
-		return "\n    " + why.Rollout.Command
-	}
-	for _, line := range s.newCauses(pods, why, report.HasDiagnosis) {
-		lines += "\n" + line
-	}
-	return lines
 }
 
 func hasOnDeleteStrategy(applied *resource.Info) bool {

@@ -1,6 +1,7 @@
 package kubectlcmd
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +12,7 @@ import (
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
-func TestAWaitShowsTheComparisonOnce(t *testing.T) {
+func TestAWaitShowsTheComparisonOnlyForAnAnomaly(t *testing.T) {
 	passed := whyinfo.Host{Host: "host-01", Pod: "new", State: reasons.Available, Current: true}
 	soaking, restored := passed, passed
 	soaking.Compared, restored.Pod = true, "old"
@@ -24,19 +25,20 @@ func TestAWaitShowsTheComparisonOnce(t *testing.T) {
 		want   int
 	}{
 		"during the soak":  {[]whyinfo.Host{soaking, soaking}, 0},
-		"after the soak":   {[]whyinfo.Host{soaking, passed, passed}, 1},
-		"a brief answer":   {[]whyinfo.Host{soaking, {Host: "host-02"}}, 1},
+		"after the soak":   {[]whyinfo.Host{soaking, passed, passed}, 0},
 		"with an anomaly":  {[]whyinfo.Host{soaking, anomalous, anomalous}, 1},
 		"during a hold":    {[]whyinfo.Host{soaking, held, held}, 1},
 		"after a rollback": {[]whyinfo.Host{soaking, restored}, 0},
 		"without a soak":   {[]whyinfo.Host{passed}, 0},
 	} {
 		var out strings.Builder
-		p := comparisonPrinter{out: &out, shown: &shown{}, fetch: func(*whyinfo.Why) ([]report.Comparison, int) {
-			return []report.Comparison{{Host: "host-01", Result: anomaly.Result{At: time.Unix(1, 0)}}}, 0
-		}}
+		f := newTestFollower(&out)
+		f.fetchComparisons = func(context.Context, *whyinfo.Why) ([]report.Comparison, int) {
+			result := anomaly.Result{At: time.Unix(1, 0), Errors: anomaly.Signal{Verdict: anomaly.Anomaly}}
+			return []report.Comparison{{Host: "host-01", Result: result}}, 0
+		}
 		for _, h := range c.states {
-			p.print(&whyinfo.Why{Hosts: []whyinfo.Host{h}})
+			f.show(t.Context(), &whyinfo.Why{Hosts: []whyinfo.Host{h}})
 		}
 		if got := strings.Count(out.String(), "Comparison on host-01"); got != c.want {
 			t.Errorf("%s: %d comparisons are shown, want %d:\n%s", name, got, c.want, &out)

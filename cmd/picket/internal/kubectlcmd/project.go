@@ -1,6 +1,7 @@
 package kubectlcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -148,23 +149,32 @@ func operationOf(c deploy.Change) string {
 	case c.Before == nil:
 		return "created"
 	case c.Differs:
-		return "configured"
+		return operationConfigured
 	}
-	return "unchanged"
+	return operationUnchanged
 }
 
 func (p *projectCommand) writeAndWait(ctx context.Context, printer *appliedPrinter) error {
+	client, err := p.factory.KubernetesClientSet()
+	if err != nil {
+		return err
+	}
+	lines, err := newRevisedLines(ctx, client, p.Objects)
+	if err != nil {
+		return err
+	}
+
 	var applied []*resource.Info
-	err := p.Write(ctx, func(c deploy.Change) error {
+	err = p.Write(ctx, func(c deploy.Change) error {
 		object, err := deploy.Unstructured(c.After)
 		if err != nil {
 			return err
 		}
 		mapping := &meta.RESTMapping{GroupVersionKind: object.GroupVersionKind()}
 		applied = append(applied, &resource.Info{Mapping: mapping, Namespace: object.GetNamespace(), Name: object.GetName(), Object: object})
-		return printer.add(c.After, operationOf(c))
+		return lines.add(object, operationOf(c), func(operation string) error { return printer.add(c.After, operation) })
 	})
-	if err != nil {
+	if err := cmp.Or(err, lines.flush(ctx)); err != nil {
 		return err
 	}
 	if err := printer.flush(); err != nil {

@@ -2,16 +2,19 @@ package kubectlcmd
 
 import (
 	"context"
+	"io"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/picketd/picket/cmd/picket/internal/rolloutview"
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
@@ -41,6 +44,35 @@ func (w writerFunc) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
+func newTestFollower(out io.Writer) *follower {
+	unknownChange := func(context.Context, *whyinfo.Why) history.Change { return history.Change{} }
+	return &follower{display: rolloutview.New(out), shown: &shown{}, fetchChange: unknownChange}
+}
+
+// A door of a large fleet changes the DaemonSet several times a second.
+func TestAWaitSparesTheDoorOfALargeFleet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		requests := 0
+		f := newTestFollower(io.Discard)
+		f.fetchWhy = func(_ context.Context, isLarge bool) (*whyinfo.Why, error) {
+			requests++
+			if !isLarge {
+				t.Error("the request asks for the hosts that are up to date")
+			}
+			return &whyinfo.Why{}, nil
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		alwaysChanged := make(chan struct{})
+		close(alwaysChanged)
+
+		f.run(ctx, alwaysChanged, func() int32 { return 100 })
+		if requests > 31 {
+			t.Errorf("the wait sends %d requests in a minute", requests)
+		}
+	})
+}
+
 // The DaemonSet does not change, and the fleet may be so large that each request takes seconds.
 func TestWaitFindsACauseWithoutAChange(t *testing.T) {
 	const cause, limit = "cannot set up the pod's network: the range overlaps eth0", 15 * time.Second
@@ -49,9 +81,9 @@ func TestWaitFindsACauseWithoutAChange(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				known := time.Now().Add(knownAfter)
 				var printed atomic.Int32
-				v := &progressViewer{forLog: true, pods: onePod{status: corev1.PodStatus{Phase: corev1.PodPending, Message: cause}}}
-				v.out = writerFunc(func(text string) { printed.Add(int32(strings.Count(text, cause))) })
-				v.fetchWhy = func(types.NamespacedName) (*whyinfo.Why, error) {
+				f := newTestFollower(writerFunc(func(text string) { printed.Add(int32(strings.Count(text, cause))) }))
+				f.pods = onePod{status: corev1.PodStatus{Phase: corev1.PodPending, Message: cause}}
+				f.fetchWhy = func(context.Context, bool) (*whyinfo.Why, error) {
 					h := whyinfo.Host{Host: "a", Pod: "p", Placed: true, Current: true, State: reasons.NotReady, Reason: "ContainerCreating"}
 					if time.Now().After(known) {
 						h.Reason = "Other"
@@ -59,14 +91,17 @@ func TestWaitFindsACauseWithoutAChange(t *testing.T) {
 					time.Sleep(latency)
 					return &whyinfo.Why{Hosts: []whyinfo.Host{h}}, nil
 				}
-				v.triggerRefresh(types.NamespacedName{}, false)
+				ctx, cancel := context.WithCancel(t.Context())
+				var following sync.WaitGroup
+				following.Go(func() { f.run(ctx, nil, func() int32 { return 1 }) })
 				for _, pause := range []time.Duration{knownAfter + limit, 10 * time.Minute} {
 					time.Sleep(pause)
 					if n := printed.Load(); n != 1 {
 						t.Errorf("%s after it was known, with a latency of %s, the cause is printed %d times", time.Since(known), latency, n)
 					}
 				}
-				v.triggerRefresh(types.NamespacedName{}, true)
+				cancel()
+				following.Wait()
 			})
 		}
 	}

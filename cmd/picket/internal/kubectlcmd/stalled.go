@@ -24,44 +24,19 @@ import (
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/failure"
-	"github.com/picketd/picket/internal/protocol/instant"
 	"github.com/picketd/picket/internal/protocol/reasons"
-	"github.com/picketd/picket/internal/protocol/verdict"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/protect"
 	"github.com/picketd/picket/internal/sys/chans"
 )
 
-// This file ends the waits for a DaemonSet whose update has failed.
-
-// haltPatience is how long a wait gives picket to roll a halted update back, or to find that old pods fail too. That usually takes ten
-// seconds. A halt that is still undecided then needs the user.
-const haltPatience = 30 * time.Second
-
-// awaitFailure returns the error with which the wait ends, if it does. For a halt that picket may still leave by itself, it waits for the
-// next verdict, and replaces ds with the DaemonSet that has it.
-func (v *progressViewer) awaitFailure(ds *appsv1.DaemonSet) error {
-	isUndecided := func(ds *appsv1.DaemonSet) bool {
-		now := verdict.Of(ds)
-		return now.State == verdict.Halted && !now.Final
-	}
-	if isUndecided(ds) && v.watches {
-		ctx, cancel := context.WithDeadline(context.Background(), instant.Sooner(v.deadline, time.Now().Add(haltPatience)))
-		defer cancel()
-		name := types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name}
-		next, err := watchDaemonSet(ctx, v.factory, name, func(ds *appsv1.DaemonSet) bool { return !isUndecided(ds) })
-		if err == nil {
-			*ds = *next
-		}
-	}
-	if isUndecided(ds) {
-		return report.DescribeFailure(ds)
-	}
-	return report.RolloutError(ds)
-}
+// This file ends the waits for a new DaemonSet that has failed.
 
 // startCheckInterval is how often awaitFailedStart asks for the pods. A lasting error does not change the DaemonSet, so a watch is not enough.
 const startCheckInterval = 5 * time.Second
+
+// failedStartError is the result of awaitFailedStart. It has the causes already.
+type failedStartError struct{ error }
 
 // awaitFailedStart waits for the progress deadline of a DaemonSet that report.StartsWithoutTrial. It then returns an error as soon as no pod is
 // available and a pod of that revision has failed. It returns nil when ctx is done.
@@ -77,8 +52,8 @@ func awaitFailedStart(ctx context.Context, f cmdutil.Factory, ds *appsv1.DaemonS
 	for chans.Sleep(ctx, deadline); ctx.Err() == nil; chans.Sleep(ctx, startCheckInterval) {
 		why, err := cli.FetchWhy(ctx, f, types.NamespacedName{Namespace: ds.Namespace, Name: ds.Name})
 		if err == nil && why.Rollout.Available == 0 && slices.ContainsFunc(why.Hosts, fails) {
-			return fmt.Errorf("daemon set %q exceeded its progress deadline: no pod is available after %s. %s%s",
-				ds.Name, deadline, adviseOnFailedStart(why), rolloutDetails(cli.PodReader{Client: client}, why, s))
+			return failedStartError{fmt.Errorf("daemon set %q exceeded its progress deadline: no pod is available after %s. %s%s",
+				ds.Name, deadline, adviseOnFailedStart(why), rolloutDetails(cli.PodReader{Client: client}, why, s))}
 		}
 	}
 	return nil
@@ -93,13 +68,6 @@ func adviseOnFailedStart(why *whyinfo.Why) string {
 		return "Apply a working version"
 	}
 	return failure.HostAdvice
-}
-
-// exitOnFailedStart ends the program with the error of awaitFailedStart, because kubectl's rollout status cannot be cancelled.
-func exitOnFailedStart(f cmdutil.Factory, ds *appsv1.DaemonSet, s *shown) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() { cmdutil.CheckErr(awaitFailedStart(ctx, f, ds, s)) }()
-	return cancel
 }
 
 // awaitsPods matches the values of wait's --for that wait for the pods of a DaemonSet.
@@ -151,18 +119,11 @@ func hasFailedAsNew(ds *appsv1.DaemonSet) bool {
 
 // watchDaemonSet returns a DaemonSet as soon as it matches.
 func watchDaemonSet(ctx context.Context, f cmdutil.Factory, name types.NamespacedName, matches func(*appsv1.DaemonSet) bool) (*appsv1.DaemonSet, error) {
-	config, err := f.ToRESTConfig()
+	client, err := clientWithoutWarnings(f)
 	if err != nil {
 		return nil, err
 	}
-	config = rest.CopyConfig(config)
-	config.WarningHandler, config.WarningHandlerWithContext = rest.NoWarnings{}, nil // they repeat the state, which the caller reports
-	client, err := kubernetes.NewForConfig(config)
-	if err != nil {
-		return nil, err
-	}
-	source := cache.NewListWatchFromClient(client.AppsV1().RESTClient(), "daemonsets", name.Namespace, fields.OneTermEqualSelector("metadata.name", name.Name))
-	event, err := watchtools.UntilWithSync(ctx, source, &appsv1.DaemonSet{}, nil, func(e watch.Event) (bool, error) {
+	event, err := watchEvents(ctx, client, name, func(e watch.Event) (bool, error) {
 		ds, ok := e.Object.(*appsv1.DaemonSet)
 		return ok && matches(ds), nil
 	})
@@ -170,4 +131,21 @@ func watchDaemonSet(ctx context.Context, f cmdutil.Factory, name types.Namespace
 		return nil, err
 	}
 	return event.Object.(*appsv1.DaemonSet), nil
+}
+
+// watchEvents passes the events of a DaemonSet to a condition, until that is met.
+func watchEvents(ctx context.Context, client kubernetes.Interface, name types.NamespacedName, isMet watchtools.ConditionFunc) (*watch.Event, error) {
+	source := cache.NewListWatchFromClient(client.AppsV1().RESTClient(), "daemonsets", name.Namespace, fields.OneTermEqualSelector("metadata.name", name.Name))
+	return watchtools.UntilWithSync(ctx, source, &appsv1.DaemonSet{}, nil, isMet)
+}
+
+// clientWithoutWarnings returns a client for the watch of a DaemonSet. Its warnings would repeat the state, which the caller reports.
+func clientWithoutWarnings(f cmdutil.Factory) (kubernetes.Interface, error) {
+	config, err := f.ToRESTConfig()
+	if err != nil {
+		return nil, err
+	}
+	config = rest.CopyConfig(config)
+	config.WarningHandler, config.WarningHandlerWithContext = rest.NoWarnings{}, nil
+	return kubernetes.NewForConfig(config)
 }
