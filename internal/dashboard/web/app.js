@@ -1,23 +1,18 @@
 // Leads from an address to a view, and keeps the frame around it.
 
+import { parseAddress } from "./address.js";
 import { h, show, visible } from "./dom.js";
 import { ask, connect, fleet, onChange } from "./live.js";
 import { fleetView } from "./fleet.js";
 import { historyView } from "./history.js";
 import { jobView } from "./jobs.js";
 import { daemonSetView, hostView, onHostView, podView } from "./object.js";
-import { question } from "./question.js";
+import { dismissQuestion, question } from "./question.js";
 import { updateTimes } from "./time.js";
 
 const main = document.getElementById("main");
 const search = document.getElementById("search");
 let view;
-
-// addressNow reads #/host/host-01?group=zone.
-function addressNow() {
-  const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
-  return { parts: path.split("/").filter(Boolean).map(decodeURIComponent), query: new URLSearchParams(query) };
-}
 
 function viewOf(address) {
   const [kind, ...names] = address.parts;
@@ -46,9 +41,10 @@ function go(changes) {
 let address;
 function arrive(moved) {
   const before = address?.parts.join("/");
-  address = addressNow();
+  address = parseAddress(location.hash);
   if (before === address.parts.join("/") && view.move) view.move(address);
   else {
+    dismissQuestion();
     view?.end();
     view = viewOf(address);
   }

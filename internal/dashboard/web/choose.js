@@ -1,5 +1,6 @@
 // Which hosts and daemon sets a view shows, and in which groups.
 
+import { matchesLabel, matchesName, parseFilter, sortParts } from "./filter.js";
 import { fleet } from "./live.js";
 import { inOrder, states } from "./words.js";
 
@@ -7,22 +8,18 @@ import { inOrder, states } from "./words.js";
 // part of a name: of a host, a daemon set, or both. unknown is a label that no host has.
 export function chosen(filter) {
   let hosts = fleet.hosts.map((_, i) => i);
-  let sets = fleet.sets;
   let unknown;
-  for (const word of filter.split(/[\s,]+/).filter(Boolean)) {
-    const [, key, not, value] = /^([^=!]+)(!?)==?(.*)$/.exec(word) ?? [];
-    if (key) {
-      const name = [...Object.keys(fleet.labels), hostname].find((l) => l === key || short(l) === key);
-      if (!name) unknown = key;
-      hosts = hosts.filter((i) => (valueOf(name, i) === value) !== Boolean(not));
-      continue;
-    }
-    const part = word.toLowerCase();
-    const named = hosts.filter((i) => fleet.hosts[i].toLowerCase().includes(part));
-    const running = sets.filter((s) => s.key.toLowerCase().includes(part));
-    if (named.length > 0 || running.length === 0) hosts = named;
-    if (running.length > 0) sets = running;
+  const { terms, parts } = parseFilter(filter);
+  for (const term of terms) {
+    const name = [...Object.keys(fleet.labels), hostname].find((l) => l === term.key || short(l) === term.key);
+    if (!name) unknown = term.key;
+    hosts = hosts.filter((i) => matchesLabel(term, valueOf(name, i)));
   }
+
+  const { ofHosts, ofSets } = sortParts(parts, hosts.map((i) => fleet.hosts[i]), fleet.sets.map((s) => s.key));
+  const sets = fleet.sets.filter((s) => matchesName(s.key, ofSets));
+  hosts = hosts.filter((i) => matchesName(fleet.hosts[i], ofHosts));
+
   if (hosts.length !== last.length || hosts.some((i, at) => i !== last[at])) last = hosts;
   return { hosts: last, sets, unknown };
 }

@@ -7,11 +7,21 @@ import { diffView } from "./revisions.js";
 const dialog = document.getElementById("question");
 const send = (order) => ask("data/action", { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(order) });
 
+let pending; // the order whose confirmation the page has requested last
+
+// dismissQuestion closes the dialog, and drops a confirmation that has not arrived yet.
+export function dismissQuestion() {
+  pending = undefined;
+  dialog.close();
+}
+
 // question asks the user to confirm the action of a button, and then runs it. verb is the label of the button.
 export async function question({ action, namespace = "", name, host }, verb, done) {
   const order = { action, namespace, name, host };
+  pending = order;
   try {
     const q = await send(order);
+    if (pending !== order) return;
     tell(q.title, [h("p", {}, q.text), q.exactly && h("p", {}, h("strong", {}, q.exactly)), q.diff && diffView(q.diff), h("p", { class: "quiet" }, "Equivalent command: ", h("code", {}, q.command)), !q.allowed && h("p", { class: "refusal" }, `Permission denied: ${q.reason}.`)], q.allowed && (async () => {
       try {
         const answer = await send({ ...order, sure: true, exactly: q.exactly });
@@ -23,7 +33,7 @@ export async function question({ action, namespace = "", name, host }, verb, don
       }
     }), verb);
   } catch (e) {
-    tell("The action is not available", [h("p", { class: "refusal" }, e.message)]);
+    if (pending === order) tell("The action is not available", [h("p", { class: "refusal" }, e.message)]);
   }
 }
 
