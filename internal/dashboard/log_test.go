@@ -50,13 +50,14 @@ func TestLog(t *testing.T) {
 		return nil
 	}
 	b := open(t, s.Config(t, "ann", "picket:viewers"))
+	b.setZone("UTC")
 	b.script(`window.violations = 0; addEventListener("securitypolicyviolation", () => violations++)`)
 	b.look("#/pod/default/" + s.podOf("web", 1).Name)
 	texts := func(selector, want string) {
 		t.Helper()
 		b.until(`[...document.querySelectorAll(` + quote(selector) + `)].map((e) => e.textContent).join("|") === ` + quote(want))
 	}
-	texts(".line:nth-child(-n+4)", "2026-01-02T03:04:05Z INFO listening on :8080\n|2026-01-02T03:04:06Z ERROR disk (sda) is full "+markup+"\n|link\ufffd \n|cyaninverse\n")
+	texts(".line:nth-child(-n+4)", "2026-01-02 03:04:05+00:00 INFO listening on :8080\n|2026-01-02 03:04:06+00:00 ERROR disk (sda) is full "+markup+"\n|link\ufffd \n|cyaninverse\n")
 	texts(".line:nth-child(-n+4) :is(.fg-green, .fg-red.bold, .fg-blue, .fg-yellow, .fg-cyan, .bg-cyan)", "INFO|ERROR|is| full|cyan|inverse")
 	b.holds("the error is red", `getComputedStyle(document.querySelector(".fg-red")).color === "rgb(176, 31, 25)"`)
 	b.holds("the log creates no elements", `!document.querySelector(".log :not(span)") && violations === 0`)

@@ -33,13 +33,13 @@ func notesOf(status *report.Status) []note {
 	if rebooting := status.RebootNote(); rebooting != "" {
 		var deadlines times
 		for _, r := range status.Rebooting {
-			deadlines.add(r.Deadline.Time)
+			deadlines.addDeadline(r.Deadline.Time)
 		}
 		notes = append(notes, note{Message: rebooting, Times: deadlines})
 	}
 	for _, s := range status.Stopped {
 		var since times
-		since.add(s.Since.Time)
+		since.addPast(s.Since.Time)
 		notes = append(notes, note{Message: s.String(), Command: s.Command, Times: since})
 	}
 	for _, d := range status.DaemonSets {

@@ -117,7 +117,7 @@ func TestRealDashboard(t *testing.T) {
 		b.look("#/")
 	}
 	onHost("Stop")
-	b.reads("Daemons are stopped on some hosts", "default/web on host-03: stopped by root@host-01 since")
+	b.reads("Daemons are stopped on some hosts", "default/web on host-03: stopped by root@host-01 for")
 	shows("3", "available")
 	onHost("Start")
 	b.reads("Nothing is wrong")

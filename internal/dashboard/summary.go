@@ -109,7 +109,7 @@ func (w *watcher) appendProblems(ctx context.Context, list []problem, problems [
 			node = w.nodes[p.Hosts[0]]
 		}
 		q := problem{Problem: p, Title: titleOf(p, &node), Count: len(p.Hosts), Pod: p.Pod, Details: p.Details, Times: timesOfHost(&node)}
-		q.Times.addOptional(p.Since)
+		q.Times.addPast(timeOrZero(p.Since))
 		if d := cache.byPod[p.Pod]; d.belongsTo(p) {
 			q.ApplyDiagnosis(d.Diagnosis)
 		}

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,42 +13,55 @@ import (
 	"github.com/picketd/picket/internal/spec/statusof"
 )
 
-// times are the values of an object's fields that its messages may name, sorted and as messages write them. Browsers show those as
-// relative times, and any other text as it is.
-type times []string
+// moment is the value of a field that a message may name.
+type moment struct {
+	At string `json:"at"` // as messages write it
+	// IsDeadline is set if messages speak of the time as future, even after it has passed.
+	IsDeadline bool `json:"isDeadline,omitempty"`
+}
 
-func (list *times) add(t time.Time) {
+// times are the moments of an object, sorted. Browsers show them as relative times, and any other text as it is.
+type times []moment
+
+func (list *times) addPast(t time.Time)     { list.add(t, false) }
+func (list *times) addDeadline(t time.Time) { list.add(t, true) }
+
+func (list *times) add(t time.Time, isDeadline bool) {
 	if t.IsZero() {
 		return
 	}
-	text := t.UTC().Format(time.RFC3339)
-	if i, isListed := slices.BinarySearch(*list, text); !isListed {
-		*list = slices.Insert(*list, i, text)
+
+	m := moment{At: t.UTC().Format(time.RFC3339), IsDeadline: isDeadline}
+	i, isListed := slices.BinarySearchFunc(*list, m, func(a, b moment) int { return strings.Compare(a.At, b.At) })
+	if !isListed {
+		*list = slices.Insert(*list, i, m)
 	}
 }
 
-func (list *times) addOptional(t *metav1.Time) {
-	if t != nil {
-		list.add(t.Time)
+// timeOrZero returns the value of an optional field.
+func timeOrZero(t *metav1.Time) time.Time {
+	if t == nil {
+		return time.Time{}
 	}
+	return t.Time
 }
 
 // timesOfUpdate returns the times of a DaemonSet's waves, hosts and check.
 func timesOfUpdate(why *whyinfo.Why) (list times) {
 	for _, w := range why.Waves {
-		list.addOptional(w.Until)
+		list.addDeadline(timeOrZero(w.Until))
 	}
 	for _, h := range why.Hosts {
-		list.addOptional(h.Until)
-		list.addOptional(h.FailsAt)
+		list.addDeadline(timeOrZero(h.Until))
+		list.addDeadline(timeOrZero(h.FailsAt))
 		if h.State == reasons.Silent {
-			list.addOptional(h.Since)
+			list.addPast(timeOrZero(h.Since))
 		}
 	}
 	if why.Check != nil {
 		for _, r := range why.Check.Hosts {
-			list.add(r.FailedAt)
-			list.add(r.Until)
+			list.addPast(r.FailedAt)
+			list.addDeadline(r.Until)
 		}
 	}
 	return list
@@ -56,7 +70,7 @@ func timesOfUpdate(why *whyinfo.Why) (list times) {
 // timesOfHost returns when a host became ready or unreachable, and when it last reported.
 func timesOfHost(node *corev1.Node) (list times) {
 	ready := statusof.Node(node, corev1.NodeReady)
-	list.add(ready.LastTransitionTime.Time)
-	list.add(ready.LastHeartbeatTime.Time)
+	list.addPast(ready.LastTransitionTime.Time)
+	list.addPast(ready.LastHeartbeatTime.Time)
 	return list
 }

@@ -4,9 +4,13 @@ package dashboard_test
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -17,11 +21,20 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/failure"
+	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 	"github.com/picketd/picket/internal/spec/wavecheck"
 )
 
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// setZone sets the time zone of the browser.
+func (b *browser) setZone(name string) {
+	b.t.Helper()
+	if _, err := chromedp.Call(b, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: name}); err != nil {
+		b.t.Fatal(err)
+	}
+}
 
 func TestDeadlinesOfAnUpdateAreRelative(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
@@ -59,8 +72,12 @@ func TestDeadlinesOfAnUpdateAreRelative(t *testing.T) {
 	b.setClock(now)
 	b.reads("It fails in 5m3s unless it becomes available")
 	b.look("#/daemonset/default/web")
-	b.reads("It fails in 5m3s unless", "counts as available in 45s", "unreachable since 25m ago", "returned 0 20s ago, and must pass until 40s from now")
+	b.reads("It fails in 5m3s unless", "counts as available in 45s", "unreachable for 25m", "returned 0 20s ago, and must pass until 40s from now")
 	b.holds("no time of day", `!/\d:\d\d:\d\d/.test(document.body.innerText)`)
+
+	// The sentences are in the present tense, so they cannot put a deadline in the past.
+	b.setClock(now.Add(6 * time.Minute))
+	b.reads("It fails now unless", "counts as available now", "unreachable for 31m", "must pass until now")
 }
 
 // Only the values of fields are relative. A date in the text of another program is evidence, and must stay as it is.
@@ -101,4 +118,28 @@ func TestDeadlinesOfAJobAreRelative(t *testing.T) {
 	b.setClock(now)
 	b.look("#/job/default/kernel")
 	b.reads("wave 1 ends in 90s", "its wave lasts at least until 90s from now")
+}
+
+func TestLogAndHistoryHaveTheSameZone(t *testing.T) {
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	const local = "2026-01-01 23:34:05-03:30"
+	s := simulate(t, 1, 1, []string{"web"}, func(o *api.Options) {
+		o.NodeName = "host-0001"
+		o.History = func(context.Context) (history.List, error) {
+			return history.List{Changes: []history.Change{{Time: at, Changed: []string{"created"}}}}, nil
+		}
+	})
+	pod := s.podOf("web", 0)
+	s.Cache.Set(apitest.Pods, pod)
+	s.Backend.OnLogs = func(_ context.Context, _ *corev1.Pod, _ *corev1.PodLogOptions, w io.Writer) error {
+		_, err := fmt.Fprintln(w, stamp(at), "started")
+		return err
+	}
+
+	b := open(t, s.Config(t, "ann", "picket:viewers"))
+	b.setZone("America/St_Johns")
+	b.look("#/pod/default/" + pod.Name)
+	b.hasText(".line", local+" started")
+	b.look("#/history")
+	b.hasText(`tbody [data-column="Time"]`, local)
 }

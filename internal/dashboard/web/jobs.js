@@ -69,6 +69,9 @@ function countsText(n) {
   return parts.length > 0 ? ` (${parts.join(", ")})` : "";
 }
 
+/** @param {{until?: string}} waiting a wave or a host */
+const deadlineOf = ({ until }) => ({ at: until, isDeadline: true });
+
 /** @param {JobLine[]} jobs */
 export function jobList(jobs) {
   if (jobs.length === 0) return null;
@@ -95,7 +98,7 @@ export function jobList(jobs) {
 export function jobView(main, namespace, name) {
   /** @param {{report: JobReport, groups: JobGroup[] | null, events: object}} data */
   const build = ({ report: r, groups, events: happened }) => [
-    top(name, badge(toneOf(r.state, r.counts), r.state, r.message, r.waves?.map((w) => w.until)), [], [namespace]),
+    top(name, badge(toneOf(r.state, r.counts), r.state, r.message, r.waves?.map(deadlineOf)), [], [namespace]),
     r.command && command(r.command),
     h("div", { class: "progress" }, progress(r.counts), h("p", { class: "quiet" }, `${many(r.counts.succeeded)} of ${count(r.counts.desired, "host")} succeeded`, countsText(r.counts))),
     facts([["Started", ago(r.started)], ["Finished", r.finished && ago(r.finished)], ["Reboot", r.reboot]]),
@@ -112,7 +115,7 @@ export function jobView(main, namespace, name) {
 }
 
 /** @param {JobHost} host */
-const resultCells = (host) => [host.exitCode, host.attempts, host.since && age(host.since), withTimes(host.message, [host.until])];
+const resultCells = (host) => [host.exitCode, host.attempts, host.since && age(host.since), withTimes(host.message, [deadlineOf(host)])];
 const resultColumns = ["Exit code", "Attempts", "Since", "Message"];
 
 /**

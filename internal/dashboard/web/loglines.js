@@ -2,6 +2,7 @@
 
 import { AnsiDecoder } from "./ansi.js";
 import { h } from "./dom.js";
+import { dateOf } from "./time.js";
 
 /** @typedef {import("./ansi.js").Segment} Segment */
 /** @typedef {{text: string, segments: Segment[], element: HTMLElement}} Line */
@@ -81,7 +82,7 @@ export class LogLines {
   #draw({ text, segments, element }) {
     const time = timestamp.exec(text);
     const start = time?.[0].length ?? 0;
-    const shortTime = time ? `${time[1]}${time[2]} ` : "";
+    const shortTime = time ? `${dateOf(time[1] + time[2])} ` : "";
     const shown = shortTime + text.slice(start);
     const matches = this.#pattern ? [...shown.matchAll(this.#pattern)].map((m) => [m.index, m.index + m[0].length]) : [];
     element.hidden = Boolean(this.#pattern) && matches.length === 0;

@@ -91,7 +91,7 @@ function conditions(all, good, daemons) {
   return h("section", {}, h("h2", {}, "Conditions"), table(["Type", "Status", "Age", "Message"], (all ?? []).map((c) => ({
     cells: [
       c.type, h("span", { class: good(c) ? "" : "bad" }, c.status), c.lastTransitionTime && age(c.lastTransitionTime),
-      [withTimes(c.message || c.reason, [c.lastTransitionTime, c.lastHeartbeatTime]), daemons?.[c.type] && ` (reported by ${daemons[c.type].daemon})`],
+      [withTimes(c.message || c.reason, [{ at: c.lastTransitionTime }, { at: c.lastHeartbeatTime }]), daemons?.[c.type] && ` (reported by ${daemons[c.type].daemon})`],
     ],
   }))));
 }
@@ -176,7 +176,7 @@ export function daemonSetView(main, namespace, name) {
 /**
  * checkResults shows the last values of a wave's check.
  * @param {{message: string, hosts?: {host: string, outcome: string, value?: string, message?: string}[]}} check
- * @param {string[]} [times]
+ * @param {import("./time.js").Moment[]} [times]
  */
 function checkResults({ message, hosts }, times) {
   return h("section", {}, h("h2", {}, "Check"), h("p", {}, withTimes(message, times)),

@@ -20,9 +20,10 @@ import { hostLinks } from "./workload.js";
  * @property {string} [pod]
  * @property {string} [since]
  * @property {string} [command]
- * @property {string[]} [times]
+ * @property {Moment[]} [times]
  */
-/** @typedef {{message: string, command?: string, times?: string[]}} Note */
+/** @typedef {{message: string, command?: string, times?: Moment[]}} Note */
+/** @typedef {import("./time.js").Moment} Moment */
 
 const maxProblems = 100;
 const maxHosts = 5;
@@ -44,8 +45,8 @@ export function problemList({ problems, notes }, expanded) {
 
 /** @param {Problem} p */
 function problem(p) {
-  const sets = /** @type {{key: string, times?: string[]}[]} */ (fleet.sets);
-  const times = [p.times, sets.find((s) => s.key === p.daemonSet)?.times].flat();
+  const sets = /** @type {{key: string, times?: Moment[]}[]} */ (fleet.sets);
+  const times = [p.times ?? [], sets.find((s) => s.key === p.daemonSet)?.times ?? []].flat();
   return h("li", { "data-key": `${p.daemonSet} ${p.job} ${p.reason} ${p.hosts?.[0]}` },
     h("p", { class: "where" },
       h("strong", { class: "title" }, p.title), " ",

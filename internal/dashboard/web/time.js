@@ -2,6 +2,8 @@
 
 import { h } from "./dom.js";
 
+/** @typedef {{at?: string, isDeadline?: boolean}} Moment the value of a field that a message may name */
+
 const [minute, hour, day] = [60, 3600, 86400];
 
 /**
@@ -29,8 +31,8 @@ const forms = {
   age: duration,
   ago: (passed) => `${duration(passed)} ago`,
   countdown: (passed) => (passed > -1 ? "now" : `in ${duration(-passed)}`),
-  at: (passed) => (passed < 0 ? forms.countdown(passed) : forms.ago(passed)),
-  distance: (passed) => (passed < 0 ? `${duration(-passed)} from now` : forms.ago(passed)),
+  distance: (passed) => (passed > -1 ? "now" : `${duration(-passed)} from now`),
+  lasting: (passed) => `for ${duration(passed)}`,
 };
 
 /**
@@ -40,13 +42,17 @@ const forms = {
 const textOf = (form, time) => forms[form]((Date.now() - Date.parse(time)) / 1000);
 
 /**
- * dateOf returns the date and the local time, such as 2027-01-15 08:02:00.
+ * dateOf returns the date and the local time with its zone, such as 2027-01-15 08:02:00+01:00.
  * @param {string} time
  */
 export function dateOf(time) {
   const date = new Date(time);
-  const local = new Date(date.getTime() - date.getTimezoneOffset() * minute * 1000);
-  return local.toJSON()?.slice(0, 19).replace("T", " ") ?? time;
+  if (Number.isNaN(date.getTime())) return time;
+
+  const offset = -date.getTimezoneOffset() * minute * 1000;
+  const local = new Date(date.getTime() + offset).toISOString().slice(0, 19).replace("T", " ");
+  const zone = new Date(Math.abs(offset)).toISOString().slice(11, 16);
+  return `${local}${offset < 0 ? "-" : "+"}${zone}`;
 }
 
 /**
@@ -65,23 +71,38 @@ export const countdown = (time) => element("countdown", time);
 /**
  * withTimes shows the given times like all other times wherever a message names them. The rest of the message is not changed.
  * @param {string | undefined} message
- * @param {(string | undefined)[]} [times] the values of fields, such as 2027-01-15T08:05:03Z
+ * @param {Moment[]} [times]
  */
 export function withTimes(message, times = []) {
   if (!message) return null;
-  const named = times.filter((time) => time && message.includes(time));
+  const named = times.filter(({ at }) => at && message.includes(at));
   if (named.length === 0) return [message];
-  return message.split(new RegExp(`((?:\\bat )?(?:${named.join("|")}))`)).map((part, i) => {
+
+  const pattern = new RegExp(`((?:\\b(?:at|since) )?(?:${named.map(({ at }) => at).join("|")}))`);
+  return message.split(pattern).map((part, i) => {
     if (i % 2 === 0) return part;
-    const time = part.replace(/^at /, "");
-    return element(time === part ? "distance" : "at", time);
+
+    const [time, preposition] = part.split(" ").reverse();
+    const isDeadline = named.some((moment) => moment.at === time && moment.isDeadline);
+    return element(formOf(preposition, isDeadline), time);
   });
+}
+
+/**
+ * formOf returns the form that replaces a time and its preposition.
+ * @param {string | undefined} preposition
+ * @param {boolean} isDeadline
+ */
+function formOf(preposition, isDeadline) {
+  if (preposition === "since") return "lasting";
+  if (!isDeadline) return "ago";
+  return preposition === "at" ? "countdown" : "distance";
 }
 
 /** updateTimes corrects all times on the page. */
 export function updateTimes() {
   for (const e of document.querySelectorAll("time")) {
-    const text = textOf(e.dataset.form ?? "at", e.dateTime);
+    const text = textOf(e.dataset.form ?? "ago", e.dateTime);
     if (e.textContent !== text) e.textContent = text;
   }
 }

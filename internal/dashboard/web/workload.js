@@ -25,7 +25,7 @@ export function hostLinks(names, total, limit) {
  * @param {string} tone the class for its color
  * @param {string} state
  * @param {string} [message]
- * @param {(string | undefined)[]} [times] see withTimes
+ * @param {import("./time.js").Moment[]} [times] see withTimes
  */
 export const badge = (tone, state, message, times) => [h("p", { class: `badge ${tone}` }, state), message && h("p", {}, withTimes(message, times))];
 
