@@ -80,7 +80,7 @@ type hostPage struct {
 	Rebooting bool                                                `json:"rebooting,omitempty"`
 	Times     times                                               `json:"times,omitempty"`
 	Pods      json.RawMessage                                     `json:"pods"`
-	Events    json.RawMessage                                     `json:"events"`
+	Events    *eventList                                          `json:"events"`
 }
 
 func (u user) getHost(r *http.Request) (any, error) {
@@ -95,14 +95,14 @@ func (u user) getHost(r *http.Request) (any, error) {
 	page.Daemons, page.Rebooting = report.DaemonConditions(page.Node), report.IsRebooting(page.Node)
 	page.Times = timesOfHost(page.Node)
 	page.Pods = u.getTable(ctx, "/api/v1/pods", "spec.nodeName="+name)
-	page.Events = u.getTable(ctx, "/api/v1/events", "involvedObject.kind=Node,involvedObject.name="+name)
+	page.Events = u.listEvents(ctx, "Node", "", name)
 	return page, nil
 }
 
 type podPage struct {
-	Pod    *corev1.Pod     `json:"pod"`
-	Why    string          `json:"why"` // why the pod does not run or is unstable; "" if it is healthy
-	Events json.RawMessage `json:"events"`
+	Pod    *corev1.Pod `json:"pod"`
+	Why    string      `json:"why"` // why the pod does not run or is unstable; "" if it is healthy
+	Events *eventList  `json:"events"`
 }
 
 func (u user) getPod(r *http.Request) (any, error) {
@@ -115,7 +115,7 @@ func (u user) getPod(r *http.Request) (any, error) {
 		return nil, err
 	}
 	page.Why = report.DiagnosePod(podReader(u), page.Pod).Message
-	page.Events = u.getTable(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=Pod,involvedObject.name="+name)
+	page.Events = u.listEvents(ctx, "Pod", namespace, name)
 	return page, nil
 }
 
@@ -129,12 +129,12 @@ type daemonSetPage struct {
 	Outlook     string           `json:"outlook,omitempty"`
 	Comparisons []comparisonView `json:"comparisons,omitempty"`
 	// MoreComparisons counts the hosts whose comparison is omitted.
-	MoreComparisons int             `json:"moreComparisons,omitempty"`
-	Failure         *failureView    `json:"failure,omitempty"`
-	HeldByAnomaly   bool            `json:"heldByAnomaly"`
-	Paused          bool            `json:"paused"`
-	Revisions       []revision      `json:"revisions"` // the newest first
-	Events          json.RawMessage `json:"events"`
+	MoreComparisons int          `json:"moreComparisons,omitempty"`
+	Failure         *failureView `json:"failure,omitempty"`
+	HeldByAnomaly   bool         `json:"heldByAnomaly"`
+	Paused          bool         `json:"paused"`
+	Revisions       []revision   `json:"revisions"` // the newest first
+	Events          *eventList   `json:"events"`
 }
 
 // group holds hosts with the same state and reason.
@@ -192,7 +192,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 		return nil, err
 	}
 	page.Revisions = u.describeRevisions(ctx, ds, revisions)
-	page.Events = u.getTable(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=DaemonSet,involvedObject.name="+name)
+	page.Events = u.listEvents(ctx, "DaemonSet", namespace, name)
 	return page, nil
 }
 

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"cmp"
-	"encoding/json"
 	"net/http"
 	"slices"
 
@@ -37,9 +36,9 @@ func orderJobs(lines []report.JobLine) []report.JobLine {
 }
 
 type jobPage struct {
-	Report *job.Report     `json:"report"` // Hosts is omitted if there are many
-	Groups []jobGroup      `json:"groups"` // only if there are many hosts
-	Events json.RawMessage `json:"events"`
+	Report *job.Report `json:"report"` // Hosts is omitted if there are many
+	Groups []jobGroup  `json:"groups"` // only if there are many hosts
+	Events *eventList  `json:"events"`
 }
 
 // jobGroup holds hosts with the same state and reason.
@@ -64,7 +63,7 @@ func (u user) getJob(r *http.Request) (any, error) {
 		}
 		page.Report.Hosts = nil
 	}
-	page.Events = u.getTable(ctx, "/api/v1/namespaces/"+namespace+"/events", "involvedObject.kind=Job,involvedObject.name="+name)
+	page.Events = u.listEvents(ctx, "Job", namespace, name)
 	return page, nil
 }
 

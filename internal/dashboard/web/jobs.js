@@ -1,8 +1,9 @@
 // The list of Jobs in the overview, and the page of one Job.
 
 import { h } from "./dom.js";
+import { events } from "./events.js";
 import { fleet } from "./live.js";
-import { events, facts, mark, page, top, yaml } from "./object.js";
+import { facts, mark, page, top, yaml } from "./object.js";
 import { command } from "./problems.js";
 import { table } from "./table.js";
 import { age, ago, withTimes } from "./time.js";
@@ -96,7 +97,7 @@ export function jobList(jobs) {
  * @param {string} name
  */
 export function jobView(main, namespace, name) {
-  /** @param {{report: JobReport, groups: JobGroup[] | null, events: object}} data */
+  /** @param {{report: JobReport, groups: JobGroup[] | null, events: import("./events.js").EventList | null}} data */
   const build = ({ report: r, groups, events: happened }) => [
     top(name, badge(toneOf(r.state, r.counts), r.state, r.message, r.waves?.map(deadlineOf)), [], [namespace]),
     r.command && command(r.command),

@@ -1,6 +1,7 @@
 // The pages of one host, daemon set or pod, and the parts that all pages share.
 
 import { h, show } from "./dom.js";
+import { events } from "./events.js";
 import { hostActions } from "./hostactions.js";
 import { ask, fleet } from "./live.js";
 import { LogView } from "./log.js";
@@ -82,9 +83,6 @@ function apiTable(title, list, empty, columns, cell) {
   const rows = (list?.rows ?? []).map((r) => ({ cells: shown.map((c) => cell(c.name, String(r.cells[c.i] ?? ""), r)) }));
   return h("section", {}, h("h2", {}, title), rows.length > 0 ? table(shown.map((c) => c.name), rows) : h("p", { class: "quiet" }, list ? empty : "The list could not be loaded."));
 }
-
-export const events = (list) => apiTable("Events", list && { ...list, rows: [...list.rows ?? []].reverse() }, "No events in the last hour.", ["Reason", "Type", "Last Seen", "Message"],
-  (column, text) => (column === "Type" && text !== "Normal" ? h("strong", { class: "bad" }, text) : text));
 
 /** @param {Record<string, {daemon: string}>} [daemons] the reporters of conditions, by type */
 function conditions(all, good, daemons) {
