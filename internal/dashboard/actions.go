@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/picketd/picket/internal/advice/report"
 	"github.com/picketd/picket/internal/plan/daemonset"
-	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/route"
 	"github.com/picketd/picket/internal/protocol/stopped"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
@@ -132,12 +130,11 @@ func planPromote(ctx context.Context, u user, namespace, name string) (plan, err
 	if err := u.api.get(ctx, route.DaemonSetWhy.Path(namespace, name), nil, why); err != nil {
 		return plan{}, err
 	}
-	begun := []string{whyinfo.WaveOpen, reasons.Soaking, reasons.Held, whyinfo.WaveStuck}
-	open := slices.IndexFunc(why.Waves, func(w whyinfo.Wave) bool { return slices.Contains(begun, w.State) })
-	if open < 0 || open == len(why.Waves)-1 {
+	open, ok := promotableWave(why.Waves)
+	if !ok {
 		return plan{}, &Refusal{http.StatusConflict, "cannot promote the rollout: no wave is in progress, or the current wave is the last wave"}
 	}
-	exactly := fmt.Sprintf("This ends wave %d of %d (%s) of the rollout of revision %d.", open+1, len(why.Waves), why.Waves[open].Selector, why.Rollout.Revision)
+	exactly := fmt.Sprintf("This ends %s of the rollout of revision %d.", describeWave(why.Waves, open), why.Rollout.Revision)
 	if hosts := anomalousHosts(why); len(hosts) > 0 {
 		exactly += " It accepts the anomaly on " + daemonset.Named(hosts) + "."
 	}

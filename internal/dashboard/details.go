@@ -120,7 +120,7 @@ func (u user) getPod(r *http.Request) (any, error) {
 }
 
 type daemonSetPage struct {
-	Why    *whyinfo.Why `json:"why"` // Hosts is omitted in a large fleet
+	Why    *whyinfo.Why `json:"why"` // Hosts is omitted in a large fleet, and Waves has only shownWaves
 	Groups []group      `json:"groups"`
 	Times  times        `json:"times,omitempty"`
 	// Overrides has the override of each host of Why as text. It is omitted if no host has an override.
@@ -132,6 +132,7 @@ type daemonSetPage struct {
 	MoreComparisons int          `json:"moreComparisons,omitempty"`
 	Failure         *failureView `json:"failure,omitempty"`
 	HeldByAnomaly   bool         `json:"heldByAnomaly"`
+	CanPromote      bool         `json:"canPromote"`
 	Paused          bool         `json:"paused"`
 	Revisions       []revision   `json:"revisions"` // the newest first
 	Events          *eventList   `json:"events"`
@@ -183,6 +184,8 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	page.HeldByAnomaly = isHeldByAnomaly(ds, page.Why)
 	page.Times = timesOfUpdate(page.Why)
 	page.describeHosts()
+	_, page.CanPromote = promotableWave(page.Why.Waves)
+	page.Why.Waves = shownWaves(page.Why.Waves)
 	page.Paused, page.Outlook = daemonset.Paused(ds), report.ConditionOf(ds, failure.ConditionAtRisk).Message
 	if failed := report.ConditionOf(ds, failure.ConditionFailed); failed.Message != "" {
 		page.Failure = u.api.describeFailure(ctx, failed.Message, page.Why)

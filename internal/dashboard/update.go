@@ -48,9 +48,9 @@ func newHostList(names []string) *hostList {
 
 // canariesOf returns the hosts of the first wave, until that wave has ended. It evaluates the labels, because the API's response omits a
 // canary that is well. nodes are in the order of the row's cells.
-func canariesOf(ds *appsv1.DaemonSet, row *daemonSetRow, nodes []corev1.Node) (names []string) {
+func canariesOf(ds *appsv1.DaemonSet, why *whyinfo.Why, row *daemonSetRow, nodes []corev1.Node) (names []string) {
 	waves := daemonset.WavesOf(ds)
-	inFirstWave := len(row.Waves) > 0 && row.Waves[0].State != whyinfo.WaveDone
+	inFirstWave := len(why.Waves) > 0 && why.Waves[0].State != whyinfo.WaveDone
 	if len(waves) == 0 || !inFirstWave {
 		return nil
 	}

@@ -343,7 +343,7 @@ func (w *watcher) applyWhy(f *watchedSet, why *whyinfo.Why) {
 	now := time.Now()
 	f.fillSince(why, now)
 	f.row = newRow(why, index, now)
-	f.row.Canaries = newHostList(canariesOf(f.ds, f.row, w.currentHosts().nodes))
+	f.row.Canaries = newHostList(canariesOf(f.ds, why, f.row, w.currentHosts().nodes))
 	f.row.Anomalies, f.row.HeldByAnomaly = newHostList(anomalousHosts(why)), isHeldByAnomaly(f.ds, why)
 	f.input = f.newInput(onlyFailingHosts(why, now))
 	f.details.stale = true

@@ -7,7 +7,7 @@ import { facts, mark, page, top, yaml } from "./object.js";
 import { command } from "./problems.js";
 import { table } from "./table.js";
 import { age, ago, withTimes } from "./time.js";
-import { waveTable } from "./update.js";
+import { areWorthShowing, waveTable } from "./update.js";
 import { count, hostLink, jobLink, many, podLink } from "./words.js";
 import { badge, bar, hostLinks, nameOf } from "./workload.js";
 
@@ -103,7 +103,7 @@ export function jobView(main, namespace, name) {
     r.command && command(r.command),
     h("div", { class: "progress" }, progress(r.counts), h("p", { class: "quiet" }, `${many(r.counts.succeeded)} of ${count(r.counts.desired, "host")} succeeded`, countsText(r.counts))),
     facts([["Started", ago(r.started)], ["Finished", r.finished && ago(r.finished)], ["Reboot", r.reboot]]),
-    r.waves && h("section", {}, h("h2", {}, "Waves"), waveTable(r.waves, ["Finished", "Succeeded"])),
+    r.waves && areWorthShowing(r.waves) && h("section", {}, h("h2", {}, "Waves"), waveTable(r.waves, ["Finished", "Succeeded"])),
     h("section", {}, h("h2", {}, groups ? "Hosts by state" : "Hosts"), groups ? groupTable(groups) : hostTable(r.hosts ?? [], namespace)),
     events(happened),
     yaml("job", namespace, name),

@@ -140,7 +140,7 @@ const used = (now, all, tell) => all && (now ? `${tell(now)} of ${tell(all)}` : 
 export function daemonSetView(main, namespace, name) {
   const key = `${namespace}/${name}`;
   const seen = () => JSON.stringify(fleet.sets.find((s) => s.key === key) ?? null);
-  return page(main, "daemonset", { namespace, name }, ({ why, groups, times, overrides, outlook, failure, comparisons, moreComparisons, heldByAnomaly, paused, revisions, events: happened }) => {
+  return page(main, "daemonset", { namespace, name }, ({ why, groups, times, overrides, outlook, failure, comparisons, moreComparisons, heldByAnomaly, canPromote, paused, revisions, events: happened }) => {
     const r = why.rollout;
     const cells = fleet.sets.find((s) => s.key === key)?.cells ?? "";
     const n = {};
@@ -151,7 +151,7 @@ export function daemonSetView(main, namespace, name) {
     return [
       top(name, badge(toneOf(r, cells), rolloutLabel(update), r.message, times), [
         r.state === "RolledBack" && act("accept", "Accept"),
-        paused ? act("resume", "Resume") : act("pause", "Pause"), why.waves?.slice(0, -1).some((w) => ["Open", "Soaking", "Held", "Stuck"].includes(w.state)) && act("promote", "Promote"),
+        paused ? act("resume", "Resume") : act("pause", "Pause"), canPromote && act("promote", "Promote"),
         act("restart", "Restart"), canUndo && act("undo", "Undo"),
       ], [namespace]),
       r.command && command(r.command),

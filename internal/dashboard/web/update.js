@@ -51,6 +51,12 @@ function wavesOf(update) {
 }
 
 /**
+ * areWorthShowing is false for a single wave, which only repeats the state of the rollout. The server omits waves without hosts.
+ * @param {Wave[]} waves
+ */
+export const areWorthShowing = (waves) => waves.length > 1;
+
+/**
  * waveSummary shows the waves in the overview, with the canaries and the rest of the soak time.
  * @param {Update} update
  */
@@ -64,18 +70,16 @@ export function waveSummary(update) {
     anomalies && h("span", {}, "Anomaly on ", hostLinks(anomalies.names, anomalies.count, maxHosts)),
   ].filter(Boolean);
   return [
-    waves.length > 0 && h("ol", { class: "waves", "aria-label": "Waves" }, waves.slice(0, maxWaves).map(wavePill)),
+    areWorthShowing(waves) && h("ol", { class: "waves", "aria-label": "Waves" }, waves.slice(0, maxWaves).map(wavePill)),
     notes.length > 0 && h("p", { class: "canaries" }, notes.map((note, i) => [i > 0 && " · ", note])),
   ];
 }
 
 /**
- * wavePill omits a wave without hosts, as a percentage is in a small fleet, unless the update is in that wave.
  * @param {Wave} w
  * @param {number} i
  */
 function wavePill(w, i) {
-  if (w.hosts === 0 && ["Waiting", "Done"].includes(w.state)) return null;
   return h("li", { class: w.state, title: `${w.selector || "all other hosts"}: ${w.updated} of ${w.hosts} updated` },
     `${waveMarks[w.state] ?? ""} ${w.selector.replaceAll(/[^\s,]+\//g, "") || "other hosts"} `,
     h("span", { class: "quiet" }, `${many(w.updated)}/${many(w.hosts)}`),
@@ -90,7 +94,7 @@ function wavePill(w, i) {
 export function waveSection(update) {
   const waves = wavesOf(update);
   const isRollback = update.rollout.state === "RolledBack";
-  if (waves.length === 0 || (isRollback && waves.every((w) => w.state === "Done"))) return null;
+  if (!areWorthShowing(waves) || (isRollback && waves.every((w) => w.state === "Done"))) return null;
   return h("section", {}, h("h2", {}, isRollback ? "Waves of the rollback" : "Waves"), waveTable(waves));
 }
 
