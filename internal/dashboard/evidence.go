@@ -2,10 +2,12 @@ package dashboard
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/picketd/picket/internal/advice/report"
+	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
@@ -32,7 +34,7 @@ func (a API) describeFailure(ctx context.Context, cause string, why *whyinfo.Why
 	return view
 }
 
-// comparisonView shows the old pod of a host beside its new pod. It has no rows before the first comparison.
+// comparisonView shows the anomalies of a host's new pod beside the values of its old pod. It has either rows or an error.
 type comparisonView struct {
 	Host  string                 `json:"host"`
 	At    time.Time              `json:"at,omitzero"`
@@ -41,19 +43,41 @@ type comparisonView struct {
 	Error string                 `json:"error,omitempty"`
 }
 
-// describeComparisons returns the comparisons of the first hosts, and the number of further hosts that have a comparison.
+// describeComparisons returns the comparisons of the first hosts with an anomaly, and the number of further such hosts.
 func (a API) describeComparisons(ctx context.Context, why *whyinfo.Why) (views []comparisonView, omitted int) {
-	list, omitted := report.FetchComparisons(ctx, why, a.getText)
-	for _, c := range list {
-		view := comparisonView{Host: c.Host, At: c.At}
-		if c.Err != nil {
-			view.Error = c.Err.Error()
-		} else if !c.At.IsZero() {
-			view.Rows, view.Lines = c.Rows(), c.ErrorLines()
+	anomalous := &whyinfo.Why{ObjectMeta: why.ObjectMeta}
+	for _, h := range why.Hosts {
+		if h.Anomaly {
+			anomalous.Hosts = append(anomalous.Hosts, h)
 		}
-		views = append(views, view)
+	}
+
+	list, omitted := report.FetchComparisons(ctx, anomalous, a.getText)
+	for _, c := range list {
+		rows := anomalousRows(c)
+		switch {
+		case c.Err != nil:
+			views = append(views, comparisonView{Host: c.Host, Error: c.Err.Error()})
+		case len(rows) > 0:
+			views = append(views, comparisonView{Host: c.Host, At: c.At, Rows: rows, Lines: c.ErrorLines()})
+		}
 	}
 	return views, omitted
+}
+
+// anomalousRows returns the rows of the signals that have an anomaly, including those that only warn.
+func anomalousRows(c report.Comparison) []report.ComparisonRow {
+	// IsAnomaly marks only a row that can hold an update, so the rows of a copy without warnings show which signals have an anomaly.
+	strict := c
+	for _, s := range []*anomaly.Signal{&strict.Sent, &strict.Errors, &strict.CPU, &strict.Memory, &strict.Neighbors, &strict.Pressure} {
+		s.WarnsOnly = false
+	}
+	hasAnomaly := map[string]bool{}
+	for _, row := range strict.Rows() {
+		hasAnomaly[row.Signal] = row.IsAnomaly
+	}
+
+	return slices.DeleteFunc(c.Rows(), func(row report.ComparisonRow) bool { return !hasAnomaly[row.Signal] })
 }
 
 // evidence is what the overview shows of a failure or an anomaly.

@@ -138,15 +138,14 @@ export function comparisonSection(comparisons, omitted = 0) {
 
 /** @param {Comparison} c */
 function comparison({ host, at, rows, lines, error }) {
-  const missing = error ? `Cannot read the comparison: ${error}` : "The new pod has not been compared yet.";
   return h("div", { class: "comparison", "data-key": host },
     h("h3", {}, h("a", { href: hostLink(host) }, host), at && h("span", { class: "quiet" }, " compared ", ago(at))),
-    rows ? table(["Signal", "Old pod", "New pod", "Result"], rows.map(signalRow)) : h("p", { class: "quiet" }, missing),
+    rows ? table(["Signal", "Old pod", "New pod", "Result"], rows.map(signalRow)) : h("p", { class: "quiet" }, `Cannot read the comparison: ${error}`),
     lines && logExcerpt(`Last error lines on ${host}`, lines.join("\n")));
 }
 
 /** @param {Signal} s */
-const signalRow = (s) => ({ cells: [s.signal, s.old, s.new, s.isAnomaly ? h("strong", { class: "bad" }, s.result) : h("span", { class: "quiet" }, s.result)] });
+const signalRow = (s) => ({ cells: [s.signal, s.old, s.new, s.isAnomaly ? h("strong", { class: "bad" }, s.result) : s.result] });
 
 /**
  * settingsSection lists the settings of a protected DaemonSet by their source.
