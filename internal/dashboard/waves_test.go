@@ -5,6 +5,8 @@ package dashboard_test
 import (
 	"testing"
 	"time"
+
+	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 const zoneB = "topology.kubernetes.io/zone=b"
@@ -45,4 +47,18 @@ func TestOneHostHasNoWaves(t *testing.T) {
 	b.press("Promote")
 	b.reads("This ends the current wave (" + zoneA + ")")
 	b.holds("the page has no waves", `!document.querySelector('[data-column="Wave"]')`)
+}
+
+func TestAnUpdateThatWaitsIsInTheHeadline(t *testing.T) {
+	s := simulate(t, 4, 4, []string{"web"})
+	s.update(t, "web", zoneA, 1)
+	s.sets["web"].course.Waves[0].Hold = true
+	s.change("web", s.updated("web"), 0)
+	b := open(t, s.Config(t, "ann", "picket:viewers"))
+	b.hasText(".verdict.busy h1", "1 rollout awaits promotion")
+	b.picture("awaits-promotion", 1280, 500)
+
+	s.sets["web"].object.Annotations[daemonset.AnnotationPaused] = "true"
+	s.change("web", s.updated("web"), 0)
+	b.hasText(".verdict.busy h1", "1 rollout is paused")
 }

@@ -5,10 +5,11 @@ import { fleet } from "./live.js";
 import { cellsOf, chosen, groupings, groupsOf, short } from "./choose.js";
 import { cursor, place } from "./cursor.js";
 import { cellLink, cellSize, follow, paint, readColors } from "./field.js";
+import { headline } from "./headline.js";
 import { jobList } from "./jobs.js";
 import { command, problemList } from "./problems.js";
 import { table } from "./table.js";
-import { age, withTimes } from "./time.js";
+import { withTimes } from "./time.js";
 import { waveSummary } from "./update.js";
 import { count, hostCells, hostLink, hostStates, many, setLink, stateOf, states } from "./words.js";
 import { bar, nameOf, toneOf } from "./workload.js";
@@ -63,20 +64,10 @@ function verdict() {
     [hosts.notReady, "not ready"], [hosts.notHeard, "unreachable"], [hosts.rebooting, "rebooting"], [hosts.pressure, "under pressure"],
     [hosts.cordoned, "cordoned"],
   ].filter(([n]) => n > 0).map(([n, what]) => `, ${many(n)} ${what}`);
-  const [state, title] = headline();
+  const [state, title] = headline(fleet);
   return h("section", { class: `verdict ${state}` },
     h("h1", {}, title),
     h("p", {}, `${many(hosts.ready)} of ${count(hosts.total, "host")} ready`, parts, ` · ${count(fleet.sets.length, "DaemonSet")} · `, h("a", { href: "#/history" }, "History")));
-}
-
-// headline returns the class and the text of the heading. Like picket status, it does not say "Nothing is wrong" during a rollout.
-function headline() {
-  const busy = fleet.sets.filter((s) => s.rollout.state === "Progressing" || s.cells.includes("u")).length;
-  if (fleet.old) return ["old", ["Not connected for ", age(fleet.old.toISOString())]];
-  if (!fleet.sum.ok) return ["wrong", count(fleet.sum.problems.length, "problem")];
-  if (fleet.sets.some((s) => s.cells.includes(" "))) return ["", "Loading…"];
-  if (busy === 0 && fleet.sum.hasStops) return ["busy", "Daemons are stopped on some hosts"];
-  return busy > 0 ? ["busy", `${count(busy, "rollout")} in progress`] : ["well", "Nothing is wrong"];
 }
 
 function daemonSets(sets, hosts) {
