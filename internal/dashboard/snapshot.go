@@ -76,14 +76,13 @@ type daemonSetRow struct {
 	Keeping []int `json:"keeping,omitempty"`
 }
 
-// changesSilently reports whether the row can change without a watch event: a pod may fail to start in time, and an anomaly that only
-// warns may begin or end. The row may be nil.
-func (r *daemonSetRow) changesSilently() bool {
-	if r == nil {
-		return false
-	}
+// isAtRest reports whether only a watch event can change the row. Any other row is polled, because a DaemonSet's status omits much of it:
+// the stage of a paused update, most hosts' reasons, the time that a pod has had to start, and an anomaly that only warns.
+func (r *daemonSetRow) isAtRest() bool {
+	isFinished := r.Rollout.State == reasons.Complete || r.Rollout.State == reasons.NoHosts
 	soaks := slices.ContainsFunc(r.Waves, func(w whyinfo.Wave) bool { return w.State == reasons.Soaking })
-	return soaks || r.Anomalies != nil || strings.ContainsRune(r.Cells, cellChanging)
+	hasSteadyPods := r.Anomalies == nil && !strings.ContainsRune(r.Cells, cellChanging)
+	return isFinished && !soaks && hasSteadyPods
 }
 
 // States of a daemon set's pod on a host.

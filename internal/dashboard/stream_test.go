@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/dashboard"
+	"github.com/picketd/picket/internal/sys/chans"
 	"github.com/picketd/picket/internal/testkit/simtest"
 )
 
@@ -56,7 +57,7 @@ func (s *scripted) RoundTrip(r *http.Request) (*http.Response, error) {
 		return answer(strings.NewReader(`{"metadata":{"resourceVersion":"1"},"items":[` + set + `]}`))
 	case strings.HasSuffix(r.URL.Path, "/why"):
 		host := fmt.Sprintf(`{"host":"host-01","placed":true,"pod":"web-1","state":"Failed","reason":"Reason%d"}`, s.asked.Add(1))
-		time.Sleep(takes)
+		chans.Sleep(r.Context(), takes)
 		return answer(strings.NewReader(`{"metadata":{"namespace":"default","name":"web"},"hosts":[` + host + `]}`))
 	}
 	return answer(strings.NewReader(`{"metadata":{"resourceVersion":"1"},"items":[{"metadata":{"name":"host-01"}}]}`))

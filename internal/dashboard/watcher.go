@@ -141,7 +141,8 @@ func (w *watcher) run(ctx context.Context) {
 		case <-resync.C:
 			for _, f := range w.sets {
 				// Changed node labels do not show in the status of a daemon set.
-				f.stale = f.stale || report.DependsOnLabels(f.ds) || f.row.changesSilently()
+				changesSilently := report.DependsOnLabels(f.ds) || (f.row != nil && !f.row.isAtRest())
+				f.stale = f.stale || changesSilently
 				w.refreshEvidence(ctx, f)
 			}
 		}
