@@ -179,6 +179,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	if err := u.api.get(ctx, route.DaemonSetWhy.Path(namespace, name), nil, page.Why); err != nil {
 		return nil, err
 	}
+	report.MarkSlowStarts(page.Why, time.Now())
 	report.DiagnoseHosts(podReader(u), page.Why)
 	page.Comparisons, page.MoreComparisons = u.api.describeComparisons(ctx, page.Why)
 	page.HeldByAnomaly = isHeldByAnomaly(ds, page.Why)

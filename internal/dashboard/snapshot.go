@@ -97,9 +97,6 @@ const (
 	cellRebooting = 'b' // the host reboots on purpose
 )
 
-// settleTime is how long a starting pod may be unready before it counts as failing.
-const settleTime = 15 * time.Second
-
 // startingReasons are the reasons that are normal for a starting pod.
 var startingReasons = []string{"", reasons.ContainerCreating, reasons.PodInitializing, reasons.NotReady, reasons.NoPod, reasons.ReadinessProbe}
 
@@ -112,7 +109,7 @@ func cellOf(h whyinfo.Host, now time.Time) byte {
 	case h.State == reasons.Rebooting:
 		return cellRebooting
 	case report.HasProblem(h):
-		if h.State != reasons.Failed && slices.Contains(startingReasons, h.Reason) && (h.Since == nil || now.Sub(h.Since.Time) < settleTime) {
+		if h.State != reasons.Failed && slices.Contains(startingReasons, h.Reason) && (h.Since == nil || now.Sub(h.Since.Time) < report.StartTime) {
 			return cellChanging
 		}
 		return cellFailing

@@ -70,7 +70,25 @@ func TestPodThatNeverStartsBecomesAProblem(t *testing.T) {
 			if sum := w.buildSnapshot(t.Context()).Sum; sum.OK != wantOK {
 				t.Errorf("the summary is %+v, want OK %v", sum, wantOK)
 			}
-			time.Sleep(settleTime)
+			time.Sleep(report.StartTime)
+		}
+	})
+}
+
+func TestNewPodThatStaysUnreadyBecomesAProblem(t *testing.T) {
+	simtest.Run(t, func(t *testing.T) {
+		w := watcherOf(ready)
+		meta := metav1.ObjectMeta{Namespace: "default", Name: "web"}
+		w.setChanged(&appsv1.DaemonSet{ObjectMeta: meta}, false)
+		host := whyinfo.Host{Host: "a", Placed: true, Current: true, State: reasons.Updating, Reason: reasons.ReadinessProbe, Since: new(metav1.Now())}
+
+		for _, want := range []byte{cellChanging, cellFailing} {
+			w.applyWhy(w.sets["default/web"], &whyinfo.Why{ObjectMeta: meta, Hosts: []whyinfo.Host{host}})
+			got := w.buildSnapshot(t.Context())
+			if got.Sets[0].Cells[0] != want || got.Sum.OK != (want == cellChanging) {
+				t.Errorf("the cells are %q and the summary is %+v, want the cell %q", got.Sets[0].Cells, got.Sum, want)
+			}
+			time.Sleep(report.StartTime)
 		}
 	})
 }

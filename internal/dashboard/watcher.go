@@ -342,6 +342,7 @@ func (w *watcher) applyWhy(f *watchedSet, why *whyinfo.Why) {
 		index[host] = i
 	}
 	now := time.Now()
+	report.MarkSlowStarts(why, now)
 	f.fillSince(why, now)
 	f.row = newRow(why, index, now)
 	f.row.Canaries = newHostList(canariesOf(f.ds, why, f.row, w.currentHosts().nodes))
