@@ -1,6 +1,8 @@
 // Elements are made here and nowhere else. What users wrote becomes text or an attribute's value, never markup.
 // Text reaches the page only through h and show, which make its control characters visible.
 
+import { reconcile } from "./reconcile.js";
+
 const drawn = new Set(["svg", "rect", "path", "title"]);
 
 // These attributes are shown or read aloud.
@@ -16,11 +18,14 @@ export function visible(text) {
 
 /** @param {unknown[]} children */
 function nodesOf(children) {
-  return children.flat(9).filter((c) => c !== false && c != null).map((c) => (c instanceof Node ? c : document.createTextNode(visible(c))));
+  return children.flat(9).map((c) => {
+    if (c === false || c == null) return document.createComment(""); // when the child appears, its siblings keep their positions
+    return c instanceof Node ? c : document.createTextNode(visible(c));
+  });
 }
 
 /**
- * h creates an element. Attributes that are false, null or undefined are omitted, as are such children.
+ * h creates an element. Attributes that are false, null or undefined are omitted, and such children are not shown.
  * @template {string} Tag
  * @param {Tag} tag
  * @param {Record<string, unknown>} [attributes]
@@ -39,27 +44,5 @@ export function h(tag, attributes, ...children) {
 
 // show makes the children of an element like the given ones. Those that are alike stay, with their focus and scroll position.
 export function show(parent, ...children) {
-  alike(parent, nodesOf(children));
-}
-
-function alike(parent, wanted) {
-  const present = [...parent.childNodes];
-  wanted.forEach((b, i) => {
-    const a = present[i];
-    if (!a) parent.append(b);
-    else if (a !== b) become(a, b);
-  });
-  present.slice(wanted.length).forEach((a) => a.remove());
-}
-
-function become(a, b) {
-  if (a.nodeName !== b.nodeName || a.dataset?.key !== b.dataset?.key) return a.replaceWith(b);
-  if (a.nodeType === Node.TEXT_NODE) {
-    if (a.data !== b.data) a.data = b.data;
-    return;
-  }
-  const own = a.hasAttribute("data-own"); // its own code changes the rest of it
-  for (const { name } of [...a.attributes]) if (!own && !b.hasAttribute(name) && name !== "open") a.removeAttribute(name);
-  for (const { name, value } of b.attributes) if (a.getAttribute(name) !== value && name !== "open") a.setAttribute(name, value);
-  if (!own) alike(a, [...b.childNodes]);
+  reconcile(parent, nodesOf(children));
 }
