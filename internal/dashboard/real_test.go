@@ -28,9 +28,14 @@ spec:
       - {name: web, image: busybox, imagePullPolicy: IfNotPresent, command: [sh, -c, "trap 'exit 0' TERM; echo version VERSION; while true; do sleep 0.1; done"]}
 `
 
-// Real hosts: an update is followed through its waves, a user lets it go on, another update is rolled back, a daemon is
-// stopped on one host, and a host is lost.
-func TestRealDashboard(t *testing.T) {
+// realFleet is a lab of four hosts, with picket dashboard on the first host.
+type realFleet struct {
+	*lab.Lab
+	link string
+}
+
+func startRealFleet(t *testing.T) realFleet {
+	t.Helper()
 	fleetlimit.Hold(t)
 	l, err := lab.New("", 4, lab.Options{})
 	if err != nil {
@@ -47,15 +52,7 @@ func TestRealDashboard(t *testing.T) {
 	if err := l.Meet(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	applyText := func(manifest string) {
-		t.Helper()
-		command := l.Hosts[1].Picket(t.Context(), "apply", "-f", "-")
-		command.Stdin = strings.NewReader(manifest)
-		if out, err := command.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-	}
-	apply := func(version string) { applyText(strings.ReplaceAll(waves, "VERSION", version)) }
+
 	command := l.Hosts[0].Picket(t.Context(), "dashboard")
 	out, err := command.StdoutPipe()
 	if err != nil {
@@ -69,7 +66,25 @@ func TestRealDashboard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := visit(t, strings.TrimSpace(strings.TrimPrefix(line, "The dashboard is at ")))
+	return realFleet{Lab: l, link: strings.TrimSpace(strings.TrimPrefix(line, "The dashboard is at "))}
+}
+
+// apply applies a manifest on the second host.
+func (f realFleet) apply(t *testing.T, manifest string) {
+	t.Helper()
+	command := f.Hosts[1].Picket(t.Context(), "apply", "-f", "-")
+	command.Stdin = strings.NewReader(manifest)
+	if out, err := command.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// Real hosts: an update is followed through its waves, a user lets it go on, another update is rolled back, a daemon is
+// stopped on one host, and a host is lost.
+func TestRealDashboard(t *testing.T) {
+	l := startRealFleet(t)
+	apply := func(version string) { l.apply(t, strings.ReplaceAll(waves, "VERSION", version)) }
+	b := visit(t, l.link)
 
 	apply("1")
 	cells := `document.querySelectorAll('.matrix [aria-label^="default/web on"][aria-label$=": %"]').length`
@@ -95,7 +110,7 @@ func TestRealDashboard(t *testing.T) {
 	}
 
 	broken := strings.NewReplacer("picket.io/wave-soak: Hold", `picket.io/on-failure: Rollback, picket.io/max-restarts: "1"`, "echo version VERSION", "echo no such file; exit 78")
-	applyText(broken.Replace(waves))
+	l.apply(t, broken.Replace(waves))
 	b.reads("Update was rolled back", "Last log line: no such file", "4 of 4 pods run the restored revision")
 	b.holds("the problem says once that the update was rolled back", `document.querySelector(".problems").innerText.match(/rolled ?back/gi).length === 1`)
 	b.look("#/daemonset/default/web")

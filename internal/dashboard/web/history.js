@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { fleet } from "./live.js";
-import { page, top } from "./object.js";
+import { Page, top } from "./page.js";
 import { table } from "./table.js";
 import { dateOf } from "./time.js";
 import { setLink } from "./words.js";
@@ -25,13 +25,15 @@ import { nameOf } from "./workload.js";
  */
 
 /** @param {HTMLElement} main */
-export const historyView = (main) => page(main, "history", { name: "History" }, historyPage, () => JSON.stringify(fleet.sets));
+export function historyView(main) {
+  return new Page(main, { path: "history", names: { name: "History" }, seen: () => JSON.stringify(fleet.sets), build: historyPage });
+}
 
 /** @param {{limit: number, changes: Change[], warnings?: string[]}} list */
 function historyPage({ limit, changes, warnings = [] }) {
   return [
     top("History", h("p", { class: "quiet" }, `The fleet keeps its last ${limit} changes of DaemonSets.`), []),
-    warnings.map((text) => h("p", {}, h("strong", {}, "Warning: "), text)),
+    warnings.map((text) => h("p", { "data-key": text }, h("strong", {}, "Warning: "), text)),
     changes.length === 0 ? h("p", { class: "quiet" }, "No changes yet.")
       : table(["Time", "DaemonSet", "Revision", "By", "Outcome", "Change"], changes.map(row).reverse()),
   ];

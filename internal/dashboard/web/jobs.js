@@ -3,7 +3,8 @@
 import { h } from "./dom.js";
 import { events } from "./events.js";
 import { fleet } from "./live.js";
-import { facts, mark, page, top, yaml } from "./object.js";
+import { facts, mark } from "./object.js";
+import { Page, top } from "./page.js";
 import { command } from "./problems.js";
 import { table } from "./table.js";
 import { age, ago, withTimes } from "./time.js";
@@ -106,13 +107,12 @@ export function jobView(main, namespace, name) {
     r.waves && areWorthShowing(r.waves) && h("section", {}, h("h2", {}, "Waves"), waveTable(r.waves, ["Finished", "Succeeded"])),
     h("section", {}, h("h2", {}, groups ? "Hosts by state" : "Hosts"), groups ? groupTable(groups) : hostTable(r.hosts ?? [], namespace)),
     events(happened),
-    yaml("job", namespace, name),
   ];
   const seen = () => {
     const summary = /** @type {{jobs?: JobLine[]} | null} */ (fleet.sum);
     return JSON.stringify(summary?.jobs?.find((j) => j.namespace === namespace && j.name === name) ?? null);
   };
-  return page(main, "job", { namespace, name }, build, seen);
+  return new Page(main, { path: "job", names: { namespace, name }, noun: "Job", seen, build });
 }
 
 /** @param {JobHost} host */

@@ -54,9 +54,9 @@ function take(text) {
   changed();
 }
 
-// ask gets JSON from the server. Its errors have the text that the API answered.
+// ask gets JSON from the server. Its errors have the text and the status that the API answered.
 export async function ask(path, options) {
   const answer = await fetch(withToken(path), options);
-  if (!answer.ok) throw new Error((await answer.text()).trim());
+  if (!answer.ok) throw Object.assign(new Error((await answer.text()).trim()), { status: answer.status });
   return answer.json();
 }

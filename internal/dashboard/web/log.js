@@ -20,7 +20,8 @@ export class LogView {
   #ids = {};
   /** @type {string | undefined} */
   #shownID;
-  #ended = true;
+  /** @type {"reading" | "ended" | "suspended"} */
+  #state = "ended";
   #pod;
   #container;
 
@@ -38,8 +39,8 @@ export class LogView {
       this.#lines.element, this.#note);
     // A hidden tab releases its connection, because a browser has only six connections for all tabs.
     document.addEventListener("visibilitychange", () => (document.hidden ? this.#request.abort() : this.#read()), { signal: this.#listeners.signal });
-    this.#container.addEventListener("change", () => this.#read());
-    this.#previous.addEventListener("change", () => this.#read());
+    this.#container.addEventListener("change", () => this.#replace());
+    this.#previous.addEventListener("change", () => this.#replace());
     this.#search.addEventListener("input", () => {
       this.#lines.search(this.#search.value);
       this.#showCount();
@@ -47,14 +48,35 @@ export class LogView {
   }
 
   /**
-   * update takes the statuses of the containers. It reloads a log that has ended if the container has restarted or is still running.
+   * update takes the statuses of the containers. It resumes a suspended log, and reloads a log that has ended if the container has
+   * restarted or is still running.
    * @param {ContainerStatus[]} statuses
    */
   update(statuses) {
     const name = this.#container.value;
     this.#ids = Object.fromEntries(statuses.map((s) => [s.name, s.containerID ?? ""]));
-    const running = statuses.some((s) => s.name === name && s.state?.running);
-    if (this.#ended && !this.#previous.checked && (running || this.#ids[name] !== this.#shownID)) this.#read();
+    const isRunning = statuses.some((s) => s.name === name && s.state?.running);
+    const hasRestarted = !this.#previous.checked && this.#ids[name] !== this.#shownID;
+
+    if (this.#state === "reading") return;
+    const mayContinue = this.#state === "suspended" || (isRunning && !this.#previous.checked);
+    this.#state = "ended";
+    this.#setControls(true);
+
+    // A pod whose host does not respond may lack the ID, which is no reason to drop its lines.
+    if (hasRestarted && this.#ids[name]) this.#replace();
+    else if (hasRestarted || mayContinue) this.#read();
+  }
+
+  /**
+   * suspend stops reading until the next update, and keeps the lines.
+   * @param {string} note
+   */
+  suspend(note) {
+    this.#state = "suspended";
+    this.#request.abort();
+    this.#setControls(false);
+    show(this.#note, note);
   }
 
   end() {
@@ -62,16 +84,30 @@ export class LogView {
     this.#request.abort();
   }
 
+  /** @param {boolean} isAvailable whether the pod can be asked for a log */
+  #setControls(isAvailable) {
+    this.#container.disabled = !isAvailable;
+    this.#previous.disabled = !isAvailable;
+    this.#download.hidden = !isAvailable;
+  }
+
+  /** replace drops the lines, and reads the log of another container. */
+  #replace() {
+    this.#lines.clear();
+    this.#showCount();
+    this.#read();
+  }
+
+  /** read requests the log. The present lines and their note stay until the first output arrives. */
   async #read() {
-    if (document.hidden) return;
+    if (document.hidden || this.#state === "suspended") return;
     const [container, previous] = [this.#container.value, this.#previous.checked];
-    this.#ended = false;
+    this.#state = "reading";
     this.#shownID = this.#ids[container];
     this.#request.abort();
     const { signal } = (this.#request = new AbortController());
-    this.#lines.clear();
-    this.#showCount();
-    this.#note.textContent = "";
+    if (this.#lines.count().all === 0) show(this.#note);
+
     const url = withToken(`data/log?${new URLSearchParams({ ...this.#pod, container, previous: String(previous) })}`);
     this.#download.href = `${url}&download=true`;
     this.#download.download = `${this.#pod.name}_${container}${previous ? "_previous" : ""}.log`;
@@ -80,8 +116,8 @@ export class LogView {
       (e) => e.message,
     );
     if (signal.aborted) return;
-    show(this.#note, note);
-    this.#ended = true;
+    show(this.#note, note || null);
+    this.#state = "ended";
   }
 
   /**
@@ -91,9 +127,16 @@ export class LogView {
   async #stream(url, signal) {
     const response = await fetch(url, { signal });
     if (!response.ok || !response.body) throw new Error((await response.text()).trim());
-    for (const reader = response.body.pipeThrough(new TextDecoderStream()).getReader(); ;) {
+
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    for (let isFirst = true; ; isFirst = false) {
       const { done, value } = await reader.read();
       if (done || signal.aborted) return;
+
+      if (isFirst) {
+        this.#lines.clear(); // the response repeats the last lines
+        show(this.#note);
+      }
       this.#lines.append(value);
       this.#showCount();
     }

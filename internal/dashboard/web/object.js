@@ -5,71 +5,15 @@ import { events } from "./events.js";
 import { hostActions } from "./hostactions.js";
 import { ask, fleet } from "./live.js";
 import { LogView } from "./log.js";
+import { Page, top } from "./page.js";
+import { breadcrumb, isUnreachable, ownerOf, successorLink } from "./podlinks.js";
 import { command } from "./problems.js";
 import { revisionList } from "./revisions.js";
-import { withToken } from "./session.js";
 import { table } from "./table.js";
 import { age, ago, withTimes } from "./time.js";
 import { comparisonSection, failureSection, rolloutLabel, settingsSection, waveSection } from "./update.js";
-import { bytes, cores, hostLink, hostStates, jobLink, many, podLink, quantity, setLink, stateOf, states } from "./words.js";
-import { badge, bar, hostLinks, nameOf, toneOf } from "./workload.js";
-
-// looksAgain is after how many milliseconds a page asks again though nothing has changed in the picture, for events and usage.
-const looksAgain = 5000;
-
-// page keeps what is shown of one object up to date: it asks after each change of the picture. It then rests for twice as long as that took.
-export function page(main, path, names, build, seen) {
-  const root = h("div", { class: "object" }, h("p", { class: "quiet" }, "Loading…"));
-  main.replaceChildren(root);
-  let over = false;
-  let asking = false;
-  let last;
-  let answer;
-  let usage;
-  const measure = async () => {
-    usage = await ask(`data/usage?${new URLSearchParams(names)}`).catch(() => null); // a pod that does not run uses nothing
-    if (!over && answer) show(root, build(answer, usage));
-    if (!over) setTimeout(measure, looksAgain);
-  };
-  let again = false; // it was called meanwhile
-  const look = async () => {
-    again = asking;
-    if (asking || over) return;
-    asking = true;
-    const began = performance.now();
-    const asked = seen();
-    try {
-      answer = await ask(`data/${path}?${new URLSearchParams(names)}`);
-      if (!over) show(root, build(answer, usage));
-    } catch (e) {
-      if (!over) show(root, top(names.name, "", []), h("p", { class: "refusal" }, e.message));
-    }
-    last = asked;
-    setTimeout(() => {
-      asking = false;
-      if (again || seen() !== last) look();
-    }, Math.max(500, 2 * (performance.now() - began)));
-  };
-  if (path === "host" || path === "pod") measure();
-  const timer = setInterval(() => !document.hidden && look(), looksAgain);
-  return {
-    title: () => names.name,
-    draw: () => seen() !== last && look(),
-    look,
-    root,
-    end: () => {
-      over = true;
-      clearInterval(timer);
-    },
-  };
-}
-
-/** @param {unknown[]} [above] the parts of the breadcrumb */
-export function top(name, state, actions, above = []) {
-  return h("div", { class: "top" },
-    h("nav", { "aria-label": "Breadcrumb" }, h("a", { href: "#/" }, "Fleet"), above.map((a) => [" / ", a])),
-    h("h1", {}, name), h("div", { class: "status" }, state), h("div", { class: "actions" }, actions));
-}
+import { bytes, cores, hostLink, hostStates, many, podLink, quantity, setLink, stateOf, states } from "./words.js";
+import { badge, bar, hostLinks, toneOf } from "./workload.js";
 
 const button = (action, text, namespace, name) => h("button", { type: "button", "data-action": action, "data-namespace": namespace, "data-name": name }, text);
 
@@ -94,18 +38,6 @@ function conditions(all, good, daemons) {
   }))));
 }
 
-// yaml is asked for when it is opened.
-export function yaml(kind, namespace, name) {
-  const text = h("pre", { "data-own": true, tabindex: 0 });
-  const details = h("details", { class: "yaml" }, h("summary", {}, "YAML"), text);
-  details.addEventListener("toggle", async () => {
-    if (!details.open) return;
-    const answer = await fetch(withToken(`data/yaml?${new URLSearchParams({ kind, namespace, name })}`));
-    show(details.querySelector("pre"), await answer.text());
-  });
-  return details;
-}
-
 const labels = (all) => h("ul", { class: "labels" }, Object.entries(all ?? {}).map(([key, value]) => h("li", {}, h("a", { href: `#/?q=${encodeURIComponent(`${key}=${value}`)}` }, `${key}=${value}`))));
 
 export function hostView(main, name) {
@@ -113,7 +45,7 @@ export function hostView(main, name) {
     const i = fleet.hosts?.indexOf(name) ?? -1;
     return i < 0 ? "" : fleet.nodes[i] + fleet.sets.map((s) => s.cells[i]).join("");
   };
-  return page(main, "host", { name }, ({ node, daemons, rebooting, times, pods, events: happened }, usage) => {
+  const build = ({ node, daemons, rebooting, times, pods, events: happened }, usage) => {
     const ready = node.status.conditions?.find((c) => c.type === "Ready") ?? { status: "Unknown" };
     const state = hostStates[rebooting ? "b" : { True: "r", False: "n" }[ready.status] ?? "s"];
     const tone = { ready: "good", rebooting: "busy" }[state] ?? "bad";
@@ -130,9 +62,9 @@ export function hostView(main, name) {
       events(happened),
       conditions(node.status.conditions, (c) => (daemons?.[c.type] ? !daemons[c.type].bad : (c.type === "Ready") === (c.status === "True")), daemons),
       h("section", {}, h("h2", {}, "Labels"), labels(node.metadata.labels)),
-      yaml("host", "", name),
     ];
-  }, cells);
+  };
+  return new Page(main, { path: "host", names: { name }, noun: "host", hasUsage: true, seen: cells, build });
 }
 
 const used = (now, all, tell) => all && (now ? `${tell(now)} of ${tell(all)}` : tell(all));
@@ -140,7 +72,7 @@ const used = (now, all, tell) => all && (now ? `${tell(now)} of ${tell(all)}` : 
 export function daemonSetView(main, namespace, name) {
   const key = `${namespace}/${name}`;
   const seen = () => JSON.stringify(fleet.sets.find((s) => s.key === key) ?? null);
-  return page(main, "daemonset", { namespace, name }, ({ why, groups, times, overrides, outlook, failure, comparisons, moreComparisons, heldByAnomaly, canPromote, paused, revisions, events: happened }) => {
+  const build = ({ why, groups, times, overrides, outlook, failure, comparisons, moreComparisons, heldByAnomaly, canPromote, paused, revisions, events: happened }) => {
     const r = why.rollout;
     const cells = fleet.sets.find((s) => s.key === key)?.cells ?? "";
     const n = {};
@@ -166,9 +98,9 @@ export function daemonSetView(main, namespace, name) {
       why.settings && settingsSection(why.settings),
       revisionList(revisions),
       events(happened),
-      yaml("daemonset", namespace, name),
     ];
-  }, seen);
+  };
+  return new Page(main, { path: "daemonset", names: { namespace, name }, noun: "DaemonSet", seen, build });
 }
 
 /**
@@ -225,19 +157,21 @@ export function onHostView(main, namespace, name, host) {
 
 export function podView(main, namespace, name) {
   let log;
-  const view = page(main, "pod", { namespace, name }, ({ pod, why, events: happened }, usage) => {
-    const owner = pod.metadata.ownerReferences?.find((o) => o.kind === "DaemonSet" || o.kind === "Job");
+  const build = ({ pod, why, events: happened }, usage) => {
+    const owner = ownerOf(pod);
     const succeeded = pod.status.phase === "Succeeded";
     const host = pod.spec.nodeName;
     const all = [...(pod.status.initContainerStatuses ?? []), ...(pod.status.containerStatuses ?? [])];
     const ready = pod.status.conditions?.find((c) => c.type === "Ready")?.status === "True";
     const state = pod.metadata.deletionTimestamp ? "terminating" : ready ? (why ? "unstable" : "ready") : pod.status.phase === "Running" ? "not ready" : pod.status.phase.toLowerCase();
     log ??= new LogView(namespace, name, [...(pod.spec.containers ?? []), ...(pod.spec.initContainers ?? [])].map((c) => c.name));
-    log.update(all);
+    const lost = isUnreachable(pod);
+    if (lost) log.suspend(`${host} is unreachable. The log continues when the host is back.`);
+    else log.update(all);
     return [
-      top(name, badge((ready || succeeded) && !why ? "good" : "bad", state, why),
+      top(name, lost ? badge("bad", "unknown", `${host} is unreachable. This is the last status that it reported.`) : badge((ready || succeeded) && !why ? "good" : "bad", state, why),
         [owner?.kind === "DaemonSet" && hostActions(namespace, owner.name, { host, pod: name }), button("delete", "Delete", namespace, name)],
-        [owner ? h("a", { href: (owner.kind === "Job" ? jobLink : setLink)(`${namespace}/${owner.name}`) }, nameOf(`${namespace}/${owner.name}`)) : namespace, host && h("a", { href: hostLink(host) }, host)].filter(Boolean)),
+        breadcrumb(pod)),
       facts([["IP address", pod.status.podIP], ["Started", pod.status.startTime && ago(pod.status.startTime)], ["Usage", usageOf(usage)]]),
       h("section", {}, h("h2", {}, "Containers"), table(["Name", "State", "Restarts", "Image", "Last exit"], all.map((c) => ({
         cells: [c.name, h("span", { class: c.ready || c.state?.terminated?.exitCode === 0 ? "" : "bad" }, containerState(c)), c.restartCount, c.image, ended(c.lastState?.terminated)],
@@ -246,10 +180,15 @@ export function podView(main, namespace, name) {
       events(happened),
       conditions(pod.status.conditions, (c) => succeeded || c.status === "True"),
       h("section", {}, h("h2", {}, "Labels"), h("ul", { class: "labels" }, Object.entries(pod.metadata.labels ?? {}).map(([k, v]) => h("li", {}, `${k}=${v}`)))),
-      yaml("pod", namespace, name),
     ];
-  }, () => fleet.sets.map((s) => (name.startsWith(`${s.key.split("/")[1]}-`) ? s.cells : "")).join());
-  const end = view.end;
+  };
+  const remains = ({ pod }) => {
+    log?.suspend("These are the last lines that this page received from the pod.");
+    return { above: breadcrumb(pod), content: [successorLink(pod), log?.element] };
+  };
+  const seen = () => fleet.nodes + fleet.sets.map((s) => (name.startsWith(`${s.key.split("/")[1]}-`) ? s.cells : "")).join();
+  const view = new Page(main, { path: "pod", names: { namespace, name }, noun: "pod", hasUsage: true, seen, build, remains });
+  const end = view.end.bind(view);
   view.end = () => {
     end();
     log?.end();
