@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/agent/api/apitest"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/reasons"
 )
 
 // TestPictures makes those of the README and the manual:
@@ -41,6 +42,7 @@ func TestPictures(t *testing.T) {
 	lost.Status.Conditions[0].Message = "unreachable since " + time.Now().Add(-4*time.Minute).UTC().Format(time.RFC3339)
 	lost.Status.Conditions[0].LastTransitionTime.Time = time.Now().Add(-4 * time.Minute)
 	s.Cache.Set(apitest.Nodes, lost.DeepCopy())
+	s.sets["time-sync"].away = daemonset.HostsAway{Reason: reasons.LostAfterUpdate}
 	for name := range s.sets {
 		s.change(name, func(told *daemonset.Status) {
 			told.Silent, told.SilentSince = lost.Status.Conditions[0].Message, time.Now().Add(-4*time.Minute)

@@ -44,6 +44,7 @@ type simulatedSet struct {
 	course   daemonset.WaveProgress
 	told     []daemonset.Status // in the order of simulated.names
 	failure  *failure.Failure   // of an update that was rolled back
+	away     daemonset.HostsAway
 }
 
 // simulate serves a fleet whose hosts are in zones of equal size and all run the daemon sets.
@@ -89,6 +90,7 @@ func (s *simulated) tell(name string) {
 	ds := set.object.DeepCopy()
 	var tally daemonset.Tally
 	ds.Status, tally = daemonset.Sum(ds, set.told, daemonset.Rest{Course: set.course})
+	tally.Away = set.away
 	set.object = ds
 	set.judgment = daemonset.Judge(daemonset.Case{DaemonSet: ds, Tally: tally, Generation: ds.Generation})
 
