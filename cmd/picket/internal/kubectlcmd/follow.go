@@ -2,8 +2,10 @@ package kubectlcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"slices"
 	"time"
 
@@ -28,6 +30,10 @@ const (
 	largeFleetPause = 2 * time.Second
 	// maxRefreshPause limits how long a slow request delays the next request, and so the cause of a failure.
 	maxRefreshPause = 10 * time.Second
+	// retryPause is the least time between a request that has failed and the next.
+	retryPause = time.Second
+	// slowResponse is how long a request may take until the display says that its hosts are out of date.
+	slowResponse = 5 * time.Second
 	// queueInterval is how often a wait reads the DaemonSets that it waits for next.
 	queueInterval = 2 * time.Second
 )
@@ -96,20 +102,21 @@ func (f *follower) run(ctx context.Context, changed <-chan struct{}, desired fun
 	for ctx.Err() == nil {
 		began := time.Now()
 		isLarge := desired() > report.ManyHosts
-		why, err := f.fetchWhy(ctx, isLarge)
+		why, err := f.request(ctx, isLarge)
 		pause := min(10*time.Since(began), maxRefreshPause)
 		if isLarge {
 			pause = max(pause, largeFleetPause)
 		}
 
-		switch {
-		case ctx.Err() != nil:
-		case err != nil:
-			f.update.Err = err
-			f.display.Show(f.update)
-		default:
-			f.show(ctx, why)
+		if ctx.Err() != nil {
+			return
 		}
+		if err != nil {
+			f.showError(err)
+			chans.Sleep(ctx, max(pause, retryPause))
+			continue
+		}
+		f.show(ctx, why)
 
 		chans.Sleep(ctx, pause)
 		select {
@@ -118,6 +125,32 @@ func (f *follower) run(ctx context.Context, changed <-chan struct{}, desired fun
 		case <-ctx.Done():
 		}
 	}
+}
+
+// request fetches the state of the update. Meanwhile it shows that the response is slow.
+func (f *follower) request(ctx context.Context, isLarge bool) (why *whyinfo.Why, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		why, err = f.fetchWhy(ctx, isLarge)
+	}()
+
+	select {
+	case <-done:
+	case <-time.After(slowResponse):
+		f.showError(errors.New("picketd is slow to respond"))
+		<-done
+	}
+	return why, err
+}
+
+// showError says why the display is out of date.
+func (f *follower) showError(err error) {
+	if request, ok := errors.AsType[*url.Error](err); ok {
+		err = request.Err // without the URL
+	}
+	f.update.Err = err
+	f.display.Show(f.update)
 }
 
 // show passes a state of the update to the display, and prints what is new about its trouble.

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	watchtools "k8s.io/client-go/tools/watch"
+	"k8s.io/klog/v2"
 	cmdutil "k8s.io/kubectl/pkg/cmd/util"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
@@ -55,6 +56,12 @@ func newWaitSession(f cmdutil.Factory, errOut io.Writer, timeout time.Duration) 
 	if err != nil {
 		return nil, err
 	}
+
+	// The display says when the agent cannot be reached. client-go would log each attempt to watch, in the middle of the lines.
+	if !klog.V(1).Enabled() {
+		klog.SetLogger(klog.Logger{})
+	}
+
 	s := &waitSession{factory: f, client: client, display: rolloutview.New(errOut), timeout: timeout}
 	s.began, s.inProgress = time.Now(), map[types.NamespacedName]bool{}
 	return s, nil

@@ -2,10 +2,13 @@ package kubectlcmd
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -135,4 +138,43 @@ func TestACrashLoopIsOneCause(t *testing.T) {
 			t.Errorf("step %d prints %q, want %q", restarts, got, step.want)
 		}
 	}
+}
+
+// lastUpdate is a display that keeps the newest update.
+type lastUpdate struct {
+	rolloutview.Display
+	atomic.Pointer[rolloutview.Update]
+}
+
+func (d *lastUpdate) Show(u rolloutview.Update) { d.Store(&u) }
+
+// The agent responds, hangs from the 4th second, refuses connections from the 20th, and is back from the 31st.
+func TestAWaitSaysWhenItsHostsAreOutOfDate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		sleepUntil := func(second time.Duration) { time.Sleep(time.Until(began.Add(second * time.Second))) }
+		display := &lastUpdate{Display: rolloutview.New(io.Discard)}
+		f := newTestFollower(io.Discard)
+		f.display = display
+		f.fetchWhy = func(context.Context, bool) (*whyinfo.Why, error) {
+			if age := time.Since(began); age < 4*time.Second || age >= 31*time.Second {
+				return &whyinfo.Why{}, nil
+			}
+			sleepUntil(20)
+			return nil, &url.Error{Op: "Get", URL: "http://picket/why", Err: syscall.ECONNREFUSED}
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go f.run(ctx, nil, func() int32 { return 3 })
+
+		for _, want := range []struct {
+			second time.Duration
+			err    string
+		}{{3, "<nil>"}, {11, "picketd is slow to respond"}, {21, "connection refused"}, {33, "<nil>"}} {
+			sleepUntil(want.second)
+			if got := fmt.Sprint(display.Load().Err); got != want.err {
+				t.Errorf("after %d s the error is %q, want %q", want.second, got, want.err)
+			}
+		}
+	})
 }
