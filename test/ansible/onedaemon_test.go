@@ -148,7 +148,7 @@ func (d oneDaemon) checkStopWithoutDoor() {
 		door.Run("systemctl start picketd")
 	}
 
-	const note = "default/web on host-03: stopped by root@host-03 since"
+	const note = "default/web on host-03: stopped by root@host-03 at"
 	d.door.Eventually("picket status >status && grep '" + note + "' status")
 	d.matchOutput(d.push(), note)
 	d.refuseOutput(d.plain.Containers(), "RUNNING")

@@ -60,7 +60,7 @@ func TestAPlainHostStopsAndStartsADaemonWithoutADoor(t *testing.T) {
 		act(plain.Host, stopped.ActionStop)
 		plain.After(time.Hour)
 		status := door.PodReport()
-		if !status.OK || len(status.Stopped) != 1 || !strings.HasPrefix(status.Stopped[0].String(), "default/web on host-03: stopped by root since") {
+		if !status.OK || len(status.Stopped) != 1 || !strings.HasPrefix(status.Stopped[0].String(), "default/web on host-03: stopped by root at") {
 			t.Errorf("status has the stops %v and the problems %v", status.Stopped, status.Problems)
 		}
 		if metric := plain.Scrape("picket_daemon_stopped"); !strings.Contains(metric, `daemonset="web",namespace="default",node="host-03",user="root"`) {

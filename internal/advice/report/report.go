@@ -72,6 +72,7 @@ func Build(in Input) *Status {
 		s.addChangedLabels(ds)
 		s.addMisscheduled(ds)
 	}
+	s.omitNotesAboutStops()
 	for i := range in.Jobs {
 		s.addJob(&in.Jobs[i])
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/picketd/picket/internal/plan/daemonset"
 	"github.com/picketd/picket/internal/protocol/exits"
+	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/protocol/stopped"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
@@ -38,6 +39,17 @@ func (s *Status) addStops(in Input) {
 	slices.SortStableFunc(s.Stopped, func(a, b Stopped) int { return cmp.Compare(a.DaemonSet, b.DaemonSet) })
 }
 
+// omitNotesAboutStops removes the note that a daemon set has no hosts, if a stop says that already.
+func (s *Status) omitNotesAboutStops() {
+	for i := range s.DaemonSets {
+		line := &s.DaemonSets[i]
+		isStopped := slices.ContainsFunc(s.Stopped, func(stop Stopped) bool { return stop.DaemonSet == line.Namespace+"/"+line.Name })
+		if isStopped && line.Rollout == reasons.NoHosts {
+			line.Message, line.Command = "", ""
+		}
+	}
+}
+
 func (s *Status) addStop(host string, stop stopped.Stop) {
 	key := stop.Namespace + "/" + stop.DaemonSet
 	i := slices.IndexFunc(s.Stopped, func(o Stopped) bool { return o.DaemonSet == key && o.User == stop.User })
@@ -51,14 +63,14 @@ func (s *Status) addStop(host string, stop stopped.Stop) {
 	if stop.Since.Before(group.Since.Time) {
 		group.Since.Time = stop.Since
 	}
-	group.Message = fmt.Sprintf("stopped by %s since %s", group.User, group.Since.UTC().Format(time.RFC3339))
+	group.Message = fmt.Sprintf("stopped by %s at %s", group.User, group.Since.UTC().Format(time.RFC3339))
 	group.Command = "picket start ds/" + stop.DaemonSet + NamespaceFlag(stop.Namespace) + " --host " + group.Hosts[0]
 	if len(group.Hosts) > 1 {
 		group.Command += "  # or --all"
 	}
 }
 
-// String returns "default/web on host-03: stopped by USER since TIME".
+// String returns "default/web on host-03: stopped by USER at TIME".
 func (s Stopped) String() string {
 	return s.DaemonSet + " on " + daemonset.Named(s.Hosts) + ": " + s.Message
 }

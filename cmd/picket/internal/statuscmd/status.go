@@ -151,6 +151,11 @@ func fetchStatus(ctx context.Context, f cmdutil.Factory, forPrograms bool) (*rep
 	if err != nil {
 		return nil, err
 	}
+	for _, ds := range in.DaemonSets {
+		if ds.Why != nil {
+			report.MarkSlowStarts(ds.Why, time.Now())
+		}
+	}
 	status := report.Build(in)
 	if status.HasNotJoined() {
 		status.Formats, status.Doors = nil, nil // they would describe this host alone and not its fleet
