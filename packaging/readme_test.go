@@ -30,7 +30,7 @@ func TestReadme(t *testing.T) {
 				r.hosts[name] = site.newHost(t, i+1)
 			}
 			if len(names) == 1 {
-				r.edit = strings.NewReplacer("host-02", "host-01") // the only host is the canary
+				r.edit = strings.NewReplacer("host-02", "host-01", "3 of 3 hosts", "1 of 1 host") // the only host is the canary
 			}
 			r.install(t, names)
 			r.followPage(t, page, func(tutorial.Step) {})

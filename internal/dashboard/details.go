@@ -120,7 +120,7 @@ func (u user) getPod(r *http.Request) (any, error) {
 }
 
 type daemonSetPage struct {
-	Why    *whyinfo.Why `json:"why"` // Hosts is omitted in a large fleet, and Waves has only shownWaves
+	Why    *whyinfo.Why `json:"why"` // Hosts is omitted in a large fleet, and Waves has only those of whyinfo.WithHosts
 	Groups []group      `json:"groups"`
 	Times  times        `json:"times,omitempty"`
 	// Overrides has the override of each host of Why as text. It is omitted if no host has an override.
@@ -186,7 +186,7 @@ func (u user) getDaemonSet(r *http.Request) (any, error) {
 	page.Times = timesOfUpdate(page.Why)
 	page.describeHosts()
 	_, page.CanPromote = promotableWave(page.Why.Waves)
-	page.Why.Waves = shownWaves(page.Why.Waves)
+	page.Why.Waves = whyinfo.WithHosts(page.Why.Waves)
 	page.Paused, page.Outlook = daemonset.Paused(ds), report.ConditionOf(ds, failure.ConditionAtRisk).Message
 	if failed := report.ConditionOf(ds, failure.ConditionFailed); failed.Message != "" {
 		page.Failure = u.api.describeFailure(ctx, failed.Message, page.Why)

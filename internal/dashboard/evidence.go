@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/picketd/picket/internal/advice/report"
-	"github.com/picketd/picket/internal/protocol/anomaly"
 	"github.com/picketd/picket/internal/protocol/whyinfo"
 )
 
@@ -45,16 +44,9 @@ type comparisonView struct {
 
 // describeComparisons returns the comparisons of the first hosts with an anomaly, and the number of further such hosts.
 func (a API) describeComparisons(ctx context.Context, why *whyinfo.Why) (views []comparisonView, omitted int) {
-	anomalous := &whyinfo.Why{ObjectMeta: why.ObjectMeta}
-	for _, h := range why.Hosts {
-		if h.Anomaly {
-			anomalous.Hosts = append(anomalous.Hosts, h)
-		}
-	}
-
-	list, omitted := report.FetchComparisons(ctx, anomalous, a.getText)
+	list, omitted := report.FetchComparisons(ctx, why.OnlyAnomalies(), a.getText)
 	for _, c := range list {
-		rows := anomalousRows(c)
+		rows := slices.DeleteFunc(c.Rows(), func(row report.ComparisonRow) bool { return row.Result == "" })
 		switch {
 		case c.Err != nil:
 			views = append(views, comparisonView{Host: c.Host, Error: c.Err.Error()})
@@ -63,21 +55,6 @@ func (a API) describeComparisons(ctx context.Context, why *whyinfo.Why) (views [
 		}
 	}
 	return views, omitted
-}
-
-// anomalousRows returns the rows of the signals that have an anomaly, including those that only warn.
-func anomalousRows(c report.Comparison) []report.ComparisonRow {
-	// IsAnomaly marks only a row that can hold an update, so the rows of a copy without warnings show which signals have an anomaly.
-	strict := c
-	for _, s := range []*anomaly.Signal{&strict.Sent, &strict.Errors, &strict.CPU, &strict.Memory, &strict.Neighbors, &strict.Pressure} {
-		s.WarnsOnly = false
-	}
-	hasAnomaly := map[string]bool{}
-	for _, row := range strict.Rows() {
-		hasAnomaly[row.Signal] = row.IsAnomaly
-	}
-
-	return slices.DeleteFunc(c.Rows(), func(row report.ComparisonRow) bool { return !hasAnomaly[row.Signal] })
 }
 
 // evidence is what the overview shows of a failure or an anomaly.

@@ -57,7 +57,6 @@ func (u user) getJob(r *http.Request) (any, error) {
 	if err := u.api.get(ctx, route.JobWhy.Path(namespace, name), nil, page.Report); err != nil {
 		return nil, err
 	}
-	page.Report.Waves = shownWaves(page.Report.Waves)
 	if len(page.Report.Hosts) > report.ManyHosts {
 		for _, g := range report.GroupJobHosts(page.Report.Hosts) {
 			page.Groups = append(page.Groups, jobGroup{First: g.First, Names: g.Names[:min(len(g.Names), maxListedHosts)], Count: len(g.Names)})

@@ -132,7 +132,7 @@ func TestRealDashboard(t *testing.T) {
 		b.look("#/")
 	}
 	onHost("Stop")
-	b.reads("Daemons are stopped on some hosts", "default/web on host-03: stopped by root@host-01 for")
+	b.reads("Daemons are stopped on some hosts", "default/web on host-03: stopped by root@host-01 ", " ago")
 	shows("3", "available")
 	onHost("Start")
 	b.reads("Nothing is wrong")

@@ -64,7 +64,7 @@ type daemonSetRow struct {
 	// Cells has one of the cell constants for each host.
 	Cells   string          `json:"cells"`
 	Rollout whyinfo.Rollout `json:"rollout"`
-	Waves   []whyinfo.Wave  `json:"waves,omitempty"` // see shownWaves
+	Waves   []whyinfo.Wave  `json:"waves,omitempty"` // see whyinfo.WithHosts
 	Times   times           `json:"times,omitempty"`
 	// Next lists the first hosts that wait for their update.
 	Next []string `json:"next,omitempty"`
@@ -131,7 +131,7 @@ func newRow(why *whyinfo.Why, index map[string]int, now time.Time) *daemonSetRow
 		unnamed = cellAvailable
 	}
 	cells := slices.Repeat([]byte{unnamed}, len(index))
-	s := &daemonSetRow{Key: why.Namespace + "/" + why.Name, Rollout: why.Rollout, Waves: shownWaves(why.Waves), Times: timesOfUpdate(why)}
+	s := &daemonSetRow{Key: why.Namespace + "/" + why.Name, Rollout: why.Rollout, Waves: whyinfo.WithHosts(why.Waves), Times: timesOfUpdate(why)}
 	open := 1 + slices.IndexFunc(why.Waves, func(w whyinfo.Wave) bool { return w.State != whyinfo.WaveDone })
 	for _, h := range why.Hosts {
 		i, known := index[h.Host]

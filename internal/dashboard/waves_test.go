@@ -45,7 +45,7 @@ func TestOneHostHasNoWaves(t *testing.T) {
 
 	b.look("#/daemonset/default/web")
 	b.press("Promote")
-	b.reads("This ends the current wave (" + zoneA + ")")
+	b.reads("This ends the only wave (" + zoneA + ")")
 	b.holds("the page has no waves", `!document.querySelector('[data-column="Wave"]')`)
 }
 

@@ -115,7 +115,7 @@ type ComparisonRow struct {
 	Signal    string `json:"signal"`
 	Old       string `json:"old"`
 	New       string `json:"new"`
-	Result    string `json:"result"`
+	Result    string `json:"result"` // "" without an anomaly
 	IsAnomaly bool   `json:"isAnomaly,omitempty"`
 }
 

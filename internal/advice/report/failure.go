@@ -77,7 +77,7 @@ const failureLogTimeout = 5 * time.Second
 func DescribeFailureLog(ctx context.Context, why *whyinfo.Why, get func(ctx context.Context, path string) ([]byte, error)) string {
 	f := why.Failure
 	if f == nil && IsHeldByAnomaly(why) {
-		return "\n" + DescribeComparisons(FetchComparisons(ctx, why, get))
+		return "\n" + DescribeComparisons(FetchComparisons(ctx, why.OnlyAnomalies(), get))
 	}
 	log, err := FetchFailureLog(ctx, why, get)
 	if err != nil {

@@ -103,6 +103,7 @@ func PromotionWarning(w *whyinfo.Why) string {
 		return ""
 	}
 	state := w.Waves[wave-1].State
+	shownNumber := len(whyinfo.WithHosts(w.Waves[:wave]))
 	var unreachable, failing, unable, problems []string
 	for _, h := range w.Hosts {
 		isNext := h.Wave == wave && state == whyinfo.WaveWaiting
@@ -126,12 +127,12 @@ func PromotionWarning(w *whyinfo.Why) string {
 	add("the new pod cannot be created on ", unable)
 	add("picket cannot reach ", unreachable)
 	if len(problems) == 0 && state != whyinfo.WaveWaiting && w.Waves[wave-1].Available == 0 {
-		problems = append(problems, fmt.Sprintf("no host in wave %d runs it", wave))
+		problems = append(problems, fmt.Sprintf("no host in wave %d runs it", shownNumber))
 	}
 	if w.Check != nil {
 		hasPassed := w.Check.Outcome == wavecheck.Passed && state != whyinfo.WaveStuck
 		if !hasPassed {
-			problems = append(problems, fmt.Sprintf("wave %d has not passed its check", wave))
+			problems = append(problems, fmt.Sprintf("wave %d has not passed its check", shownNumber))
 		}
 	}
 	if len(problems) == 0 {

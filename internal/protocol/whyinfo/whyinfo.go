@@ -48,6 +48,13 @@ func (w *Why) OmitWell() {
 	w.Omitted = all - len(w.Hosts)
 }
 
+// OnlyAnomalies returns a copy that has only the hosts with an anomaly.
+func (w *Why) OnlyAnomalies() *Why {
+	anomalous := *w
+	anomalous.Hosts = slices.DeleteFunc(slices.Clone(w.Hosts), func(h Host) bool { return !h.Anomaly })
+	return &anomalous
+}
+
 // Rollout describes the rollout as a whole.
 type Rollout struct {
 	// State is Complete, Progressing, Blocked, Held, Paused, WaitingForDelete, NoHosts, WaitingForWindow, WaitingForReboot, Unavailable or

@@ -25,9 +25,7 @@ func (f *follower) printAnomaly(ctx context.Context, out io.Writer, why *whyinfo
 		return
 	}
 
-	anomalous := *why
-	anomalous.Hosts = slices.DeleteFunc(slices.Clone(why.Hosts), func(h whyinfo.Host) bool { return !h.Anomaly })
-	list, omitted := f.fetchComparisons(ctx, &anomalous)
+	list, omitted := f.fetchComparisons(ctx, why.OnlyAnomalies())
 	if ctx.Err() != nil {
 		return // the wait has ended, and its error has the comparison
 	}
