@@ -156,12 +156,15 @@ func (w *runningWait) finish(name, unwanted string, wanted ...string) {
 	if found := regexp.MustCompile(unwanted).FindString(text); found != "" {
 		w.T.Errorf("%s: the output has %q", name, found)
 	}
-	text = transcript.Normalize(text)
+	text = clock.ReplaceAllString(transcript.Normalize(text), "HH:MM:SS")
 	w.refuseRepeatedLines(name, text)
 	if *update {
 		w.Must(os.WriteFile(filepath.Join("testdata", "wait", name+".txt"), []byte(text), 0o644))
 	}
 }
+
+// clock matches the time of day with which a line of progress begins.
+var clock = regexp.MustCompile(`(?m)^\d\d:\d\d:\d\d`)
 
 // counters matches the numbers that grow while the same problem lasts.
 var counters = regexp.MustCompile(`\d+ (restarts?|so far)|(next|first restart) in \w+`)
