@@ -102,7 +102,7 @@ func (t *terminal) End(isBrief bool) {
 		f := t.newFrame()
 		f.isLast = true
 		for _, line := range f.lines(t.update, nil) {
-			fmt.Fprintln(t.file, line)
+			_, _ = fmt.Fprintln(t.file, line)
 		}
 	}
 	t.update, t.queue, t.next = Update{}, nil, nil
@@ -127,7 +127,7 @@ func (t *terminal) redraw() {
 
 	text := "\r" + strings.Join(lines, ansi.EraseLineRight+"\n") + ansi.EraseLineRight + "\n" + ansi.EraseScreenBelow + ansi.CursorUp(len(lines))
 	if text != t.drawn {
-		fmt.Fprint(t.file, text)
+		_, _ = fmt.Fprint(t.file, text)
 		t.drawn = text
 	}
 }
@@ -135,7 +135,7 @@ func (t *terminal) redraw() {
 // erase also removes the ^C that the terminal has echoed.
 func (t *terminal) erase() {
 	if t.drawn != "" {
-		fmt.Fprint(t.file, "\r"+ansi.EraseLineRight+"\n"+ansi.EraseScreenBelow+ansi.CursorUp(1))
+		_, _ = fmt.Fprint(t.file, "\r"+ansi.EraseLineRight+"\n"+ansi.EraseScreenBelow+ansi.CursorUp(1))
 		t.drawn = ""
 	}
 }
