@@ -30,7 +30,7 @@ const (
 	largeFleetPause = 2 * time.Second
 	// maxRefreshPause limits how long a slow request delays the next request, and so the cause of a failure.
 	maxRefreshPause = 10 * time.Second
-	// retryPause is the least time between a request that has failed and the next.
+	// retryPause is the time between a request that has failed and the next.
 	retryPause = time.Second
 	// slowResponse is how long a request may take until the display says that its hosts are out of date.
 	slowResponse = 5 * time.Second
@@ -103,18 +103,18 @@ func (f *follower) run(ctx context.Context, changed <-chan struct{}, desired fun
 		began := time.Now()
 		isLarge := desired() > report.ManyHosts
 		why, err := f.request(ctx, isLarge)
-		pause := min(10*time.Since(began), maxRefreshPause)
-		if isLarge {
-			pause = max(pause, largeFleetPause)
-		}
-
 		if ctx.Err() != nil {
 			return
 		}
 		if err != nil {
 			f.showError(err)
-			chans.Sleep(ctx, max(pause, retryPause))
+			chans.Sleep(ctx, retryPause)
 			continue
+		}
+
+		pause := min(10*time.Since(began), maxRefreshPause)
+		if isLarge {
+			pause = max(pause, largeFleetPause)
 		}
 		f.show(ctx, why)
 

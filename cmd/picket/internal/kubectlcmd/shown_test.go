@@ -148,7 +148,7 @@ type lastUpdate struct {
 
 func (d *lastUpdate) Show(u rolloutview.Update) { d.Store(&u) }
 
-// The agent responds, hangs from the 4th second, refuses connections from the 20th, and is back from the 31st.
+// The agent responds, hangs from the 4th second, refuses connections from the 20th, and is back from the 25th.
 func TestAWaitSaysWhenItsHostsAreOutOfDate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -157,7 +157,7 @@ func TestAWaitSaysWhenItsHostsAreOutOfDate(t *testing.T) {
 		f := newTestFollower(io.Discard)
 		f.display = display
 		f.fetchWhy = func(context.Context, bool) (*whyinfo.Why, error) {
-			if age := time.Since(began); age < 4*time.Second || age >= 31*time.Second {
+			if age := time.Since(began); age < 4*time.Second || age >= 25*time.Second {
 				return &whyinfo.Why{}, nil
 			}
 			sleepUntil(20)
@@ -170,7 +170,7 @@ func TestAWaitSaysWhenItsHostsAreOutOfDate(t *testing.T) {
 		for _, want := range []struct {
 			second time.Duration
 			err    string
-		}{{3, "<nil>"}, {11, "picketd is slow to respond"}, {21, "connection refused"}, {33, "<nil>"}} {
+		}{{3, "<nil>"}, {11, "picketd is slow to respond"}, {21, "connection refused"}, {27, "<nil>"}} {
 			sleepUntil(want.second)
 			if got := fmt.Sprint(display.Load().Err); got != want.err {
 				t.Errorf("after %d s the error is %q, want %q", want.second, got, want.err)
