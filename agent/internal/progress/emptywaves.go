@@ -4,13 +4,12 @@ import (
 	"slices"
 
 	"github.com/picketd/picket/agent/internal/host/specs"
-	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
 // emptyWaves implements daemonset.WaveProgress.Empty. It is nil unless an update of a DaemonSet is in its waves.
 func (m *Manager) emptyWaves(d *specs.Entry) []bool {
 	stage := d.Common.Stage
-	hasBegun := stage.Number > 0 || d.Classes.Count[daemonset.ClassPending] > 0
+	hasBegun := stage.Number > 0 || d.IsPending()
 	if d.Job != nil || len(d.Waves) == 0 || stage.IsLast() || !hasBegun {
 		return nil
 	}
