@@ -83,7 +83,7 @@ func (f *fleet) checkUpdates() {
 	next := strings.Replace(parser, "parser:1", "parser:2", 1)
 	f.write("prod/manifests/web.yaml", next)
 	f.expectOutput("plan", f.push("--check", "--diff"),
-		`(?m)^- +image: \S+:1\n\+ +image: \S+:2$`, `default/web will restart on 3 hosts, expected canary: host-03; .*about \d`)
+		`(?m)^- +image: \S+:1\n\+ +image: \S+:2$`, `default/web will restart on 3 hosts, expected canary: host-03; an update takes more than 5s`)
 	f.machines[0].Run("grep parser:1 /etc/picket/manifests.d/web.yaml")
 	f.expectOutput("good-change", f.pushWithSoak(), `default/web: 3 of 3 pods are updated, 3 available`)
 
