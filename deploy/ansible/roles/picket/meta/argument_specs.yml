@@ -3,6 +3,10 @@ argument_specs:
     short_description: Install picket and add the host to the fleet
     description:
       - All hosts of the fleet must be in the inventory group C(picket).
+      - On the command line, write a mapping in JSON, as in C(-e '{"picket_labels":{"rack":"r7"} }'). Write a list with commas, as in C(-e
+        picket_doors=host-01,host-02,host-03).
+      - With C(--diff), a run shows the changes of each object. It shows C(***) for every value of a Secret, of a vaulted file or of a
+        template. See also C(picket_diff_templates).
     options:
       picket_pki_dir:
         type: path
@@ -21,7 +25,11 @@ argument_specs:
       picket_package:
         type: str
         default: picket
-        description: Name of the package in a repository of the host, or path of a deb or rpm file on the controller. The file's name may contain C(*).
+        description:
+          - Name of the package in a repository of the host, or path of a deb or rpm file on the controller.
+          - By default, the role installs the package C(picket) from a repository that is already configured on the host.
+          - A C(*) in the file's name, as in C(picket_1.4.0-*_amd64.deb), must match exactly one file. The hosts keep only this version in
+            C(/var/cache).
       picket_repository:
         type: str
         description:
@@ -38,7 +46,8 @@ argument_specs:
       picket_programs:
         type: path
         description:
-          - Directory on the controller with an unpacked release, or a checkout after C(make build). If it is set, no package is installed.
+          - Directory on the controller with an unpacked release, such as C(picket-1.4.0), or a checkout after C(make build).
+          - If it is set, the role installs the programs and units from there, and no package.
       picket_command:
         type: str
         description: Path of the C(picket) command on the controller. By default, the role looks in C(picket_programs) if that is set, or else in C($PATH).
@@ -70,12 +79,19 @@ argument_specs:
       picket_join_token:
         type: str
         no_log: true
-        description: Join token for a running fleet, instead of a certificate from C(picket_pki_dir). Each host uses it only once.
+        description:
+          - Join token for a running fleet, instead of a certificate from C(picket_pki_dir). Each host uses it only once.
+          - The role passes the token to C(picket join) on standard input, and does not log or store it.
+          - A host that has joined does not use the token again, so the token may expire.
       picket_firewall_ports:
         type: list
         elements: str
         default: [9745/tcp, 9745/udp, 9746/tcp]
-        description: Ports to open if firewalld or ufw is active. With an empty list, the role does not change the firewall.
+        description:
+          - Ports to open if firewalld or ufw is active. With an empty list, the role does not change the firewall.
+          - The role opens the ports for all source addresses. The change is permanent, and needs no reload.
+          - The role never closes a port. It skips a port that already appears in a ufw rule or a firewalld rich rule.
+          - To let Prometheus scrape the hosts, add C(9747/tcp) to the default list.
       picket_firewall_zone:
         type: str
         description: The firewalld zone in which to open the ports. The default is the zone of the interface with C(picket_address), or else the default zone.
@@ -84,14 +100,18 @@ argument_specs:
         description: Labels of the host, for the nodeSelector of DaemonSets.
       picket_group_labels:
         type: dict
-        description: Mapping from the name of an inventory group to the labels of the hosts in that group.
+        description:
+          - Mapping from the name of an inventory group to the labels of the hosts in that group.
+          - A host gets the labels of all its groups, and its own C(picket_labels). Its own values win.
       picket_taints:
         type: list
         elements: str
         description: Taints of the host, such as C(dedicated=db:NoSchedule).
       picket_group_taints:
         type: dict
-        description: Mapping from the name of an inventory group to the list of taints of the hosts in that group.
+        description:
+          - Mapping from the name of an inventory group to the list of taints of the hosts in that group.
+          - A host gets the taints of all its groups, and its own C(picket_taints). Its own values win.
       picket_config:
         type: dict
         description: Settings for C(picketd.yaml), in the structure of that file. They override the settings of the role.
@@ -103,11 +123,13 @@ argument_specs:
         description:
           - The address at which the doors run the queries of wave checks, such as C(http://prometheus.lan:9090).
           - A change does not restart picketd.
+          - A wave check can, for example, prove that a log shipper delivers.
       picket_image_verifiers:
         type: path
         description:
           - Directory on the controller with programs that must accept every new image.
           - The role makes C(/etc/picket/verifiers) on each host a copy of it.
+          - The role turns the verifiers on, but does not install cosign or its key.
       picket_manifests:
         type: path
         description:
@@ -131,22 +153,32 @@ argument_specs:
         default: false
         description:
           - Whether to print the warnings of templates, and with C(--diff) the values of their ConfigMaps and DaemonSets.
-          - Secrets and vaulted files stay hidden, and so do a DaemonSet's environment values and all but its short arguments.
-          - The diff shows vaulted variables too, so set it only on the command line, for a run whose output nobody else reads.
+          - The diff then shows vaulted variables too, even passwords. So set it only on the command line, for a run whose output nobody
+            else reads.
+          - The values of Secrets and of vaulted files stay hidden.
+          - In a DaemonSet, the diff still hides environment values, headers, the annotations of other tools, and arguments that are more
+            than a short word.
       picket_prune:
         type: bool
         default: false
-        description: Whether to delete the objects that are no longer in any manifest file, with C(picket prune).
+        description:
+          - Whether to delete the objects that are no longer in any manifest file, with C(picket prune).
+          - The role prunes only if the run includes a door. If any door is down, nothing is deleted and the run fails.
+          - With C(--limit), an object is kept while another door still has its file.
       picket_allow_empty:
         type: bool
         default: false
-        description: Whether to remove files and prune even if C(picket_manifests) has no manifests.
+        description:
+          - Whether to remove files and prune even if C(picket_manifests) has no manifests.
+          - By default, such a run fails and removes nothing, because a checkout may have failed.
       picket_protect:
         type: raw
         default: ""
         description:
-          - Whether the fleet is protected, as with C(picket protect). If it is empty, the role does not change that.
-          - Protection begins before the manifests of the run are copied, and ends after that.
+          - Whether the fleet is protected, as with C(picket protect). C(false) turns the protection off. If it is empty, the role does not
+            change the protection.
+          - Protection begins before the manifests of the run are copied, and ends only after they are copied. To deploy without a canary,
+            turn it off in an earlier run.
       picket_protect_strict:
         type: raw
         default: ""
