@@ -2,7 +2,10 @@ package metrics
 
 import (
 	"maps"
+	"os"
+	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/test/reference"
 )
@@ -83,6 +87,11 @@ func gatheredRows(t *testing.T) map[string]metricRow {
 
 func TestReferenceOfMetrics(t *testing.T) {
 	rows, page := gatheredRows(t), metricsIntroduction
+	// Some of these have a series only in a rare state.
+	for _, row := range slices.Concat(familyRows(waveFamilies), familyRows(jobFamilies), familyRows([]family[*appsv1.DaemonSet]{windowFamily, failureFamily})) {
+		rows[row.name] = row
+	}
+
 	take := func(prefix string) (taken []metricRow) {
 		for _, name := range slices.Sorted(maps.Keys(rows)) {
 			if strings.HasPrefix(name, prefix) {
@@ -125,5 +134,35 @@ func TestReferenceOfMetrics(t *testing.T) {
 	for name := range rows {
 		t.Errorf("%s belongs to no section of the page", name)
 	}
+	for _, name := range namesInSource(t) {
+		if !strings.Contains(page, reference.Code(name)) {
+			t.Errorf("%s is missing from the page", name)
+		}
+	}
 	reference.Check(t, "metrics.md", page)
+}
+
+// namesInSource returns the names of metrics that the source of this package has as literals.
+func namesInSource(t *testing.T) (names []string) {
+	literal := regexp.MustCompile(`"((?:picket|kube|kubelet|container|machine|pod|node)_[a-z_]+)",\s+(?:"[A-Z]|\w+Help)`)
+	files, err := filepath.Glob("*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		source, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range literal.FindAllStringSubmatch(string(source), -1) {
+			names = append(names, match[1])
+		}
+	}
+	if len(names) == 0 {
+		t.Fatal("the source has no name of a metric")
+	}
+	return names
 }
