@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// documented matches the differences on docs/concepts/differences.md, in the form "subject: picket's value | the kubelet's value".
+// documented matches the differences on docs/design/kubernetes.md, in the form "subject: picket's value | the kubelet's value".
 var documented = regexp.MustCompile(`^(` + strings.Join([]string{
 	`file \S+: dg?rwxr-xr-x 0:\d+ \| dg?t?rwxrwxrwx 0:\d+`,
 	`file \S*token: -r\S+ \d+:\d+ \| -rw-\S+ \d+:\d+`,

@@ -1,7 +1,7 @@
 # The specs that are expected to fail. make conformance fails if any other spec does not pass, or if one of these passes.
 #
 #   spec        a part of the name that matches exactly one spec
-#   reason      why it fails; docs/concepts/differences.md describes each difference
+#   reason      why it fails; docs/concepts/differences.md and docs/design/kubernetes.md describe each difference
 #   stopAfter   the spec only waits after this time, so it is stopped and counts as failed; with PICKET_SOAK=1 it runs to its end
 #   unlessLink  the spec must pass if the kernel supports this type of network link
 

@@ -22,7 +22,7 @@ import (
 // marker is the value of a Secret, which the daemons print wherever they can.
 const marker = "m4rker-of-a-secret"
 
-// markerMayBe matches the places in which SECURITY.md allows text from a container. The daemons fail on host-02.
+// markerMayBe matches the places in which docs/design/trust.md allows text from a container. The daemons fail on host-02.
 var markerMayBe = regexp.MustCompile(`^(` + strings.Join([]string{
 	`GET .*/(pods|events)(/.*)?`,
 	`GET .*/(failure-log|comparison|daemons|exit-logs)/.*`,

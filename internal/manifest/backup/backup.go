@@ -10,7 +10,7 @@ import (
 // Format is the newest format that this release reads, and the one that it writes. A later release reads all earlier ones.
 const Format = 1
 
-// File is a backup. Its fields, in JSON, are documented in docs/recovery.md.
+// File is a backup. Its fields, in JSON, are documented in docs/design/backups.md.
 type File struct {
 	Format  int       `json:"format"`
 	Fleet   string    `json:"fleet"`

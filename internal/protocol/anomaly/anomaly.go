@@ -1,5 +1,5 @@
 // Package anomaly compares a new pod with the pod that it has replaced, to notice a daemon that runs but no longer works. It has no clock
-// and no I/O. "Anomalies" in docs/reference/updates.md has the rules.
+// and no I/O. "Anomalies" in docs/design/rollouts-checks.md has the rules.
 package anomaly
 
 import (
