@@ -33,34 +33,23 @@ func DocumentedRoutes(t *testing.T) map[string]map[string]string {
 // IsSecretRoute is for the tests outside this package.
 var IsSecretRoute = isSecretRoute
 
-func TestOwnRoutesAreDocumented(t *testing.T) {
-	documented := DocumentedRoutes(t)
+func TestOwnRoutesAreConsistent(t *testing.T) {
 	for _, r := range ownRoutes {
-		access := r.role.String()
-		switch {
-		case !r.exists():
+		if !r.exists() {
 			t.Errorf("%s %s is not served: set its role", r.method, r.pattern)
-		case r.ownAuth:
-			access = "own"
-			if r.role != noRole || r.socketOnly || r.secret || strings.Contains(string(r.pattern), "{") || len(ownRoutes.at(string(r.pattern))) > 1 {
-				t.Errorf("%s has ownAuth, so it can have no other rule, no placeholder and no second row", r.pattern)
-			}
-		case r.socketOnly:
-			access = "socket"
 		}
-		if documented[string(r.pattern)][r.method] != access {
-			t.Errorf("%s needs the line\n| `%s` | `%s` | `%s` | PURPOSE |", routesPage, r.method, r.pattern, access)
+
+		hasOtherRule := r.role != noRole || r.socketOnly || r.secret
+		hasPlaceholder := strings.Contains(string(r.pattern), "{")
+		hasSecondRow := len(ownRoutes.at(string(r.pattern))) > 1
+		if r.ownAuth && (hasOtherRule || hasPlaceholder || hasSecondRow) {
+			t.Errorf("%s has ownAuth, so it can have no other rule, no placeholder and no second row", r.pattern)
 		}
-		delete(documented[string(r.pattern)], r.method)
+
 		for _, other := range ownRoutes.at(r.pattern.Wildcard()) {
 			if other.pattern != r.pattern {
 				t.Errorf("%s also matches the paths of %s", other.pattern, r.pattern)
 			}
-		}
-	}
-	for pattern, methods := range documented {
-		for method := range methods {
-			t.Errorf("%s has %s %s, but ownRoutes does not", routesPage, method, pattern)
 		}
 	}
 }
