@@ -366,7 +366,8 @@ generate:
 
 # reference regenerates the pages in docs/reference that come from the source. `go test ./...` fails if one of them is not current.
 reference:
-	PICKET_UPDATE_REFERENCE=1 go test -vet=off -count 1 -run '^TestReference' ./cmd/picket ./cmd/picketd ./agent/api ./internal/manifest ./agent/internal/metrics
+	PICKET_UPDATE_REFERENCE=1 go test -vet=off -count 1 -run '^TestReference' ./cmd/picket ./cmd/picket/internal/convert ./cmd/picketd \
+		./agent/api ./agent/internal/metrics ./internal/manifest
 
 BENCH ?= .
 bench: deps build

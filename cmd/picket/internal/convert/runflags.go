@@ -103,8 +103,7 @@ func newRunLine(name string) *RunLine {
 // add defines flags, which are written as in report.flags. key is the compose key that set fills.
 func (l *RunLine) add(flags, key string, set func(value string) error) {
 	for flag := range strings.FieldsSeq(flags) {
-		flag, isSwitch := strings.CutSuffix(flag, "=")
-		name, shorthand, _ := strings.Cut(flag, ",")
+		name, shorthand, isSwitch := parseFlag(flag)
 		l.flags.FuncP(name, shorthand, "", func(value string) error {
 			if err := set(value); err != nil {
 				l.errs = append(l.errs, fmt.Sprintf("--%s: %v", name, err))
@@ -118,6 +117,13 @@ func (l *RunLine) add(flags, key string, set func(value string) error) {
 			l.keys[name] = key
 		}
 	}
+}
+
+// parseFlag splits a flag that is written as in report.flags.
+func parseFlag(flag string) (name, shorthand string, isSwitch bool) {
+	flag, isSwitch = strings.CutSuffix(flag, "=")
+	name, shorthand, _ = strings.Cut(flag, ",")
+	return name, shorthand, isSwitch
 }
 
 // flagOf returns the flags of this command line that have set a compose key.

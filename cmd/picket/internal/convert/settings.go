@@ -8,6 +8,8 @@ import (
 
 // Every field of compose-go's types is in one of the lists of this file, which a test checks. The keys are those of a service. Those that
 // begin with one of these prefixes are the keys of a declaration at the top level of the file.
+//
+// `make reference` generates docs/reference/docker-flags.md from the lists.
 const (
 	declaredNetwork = "NETWORK."
 	declaredVolume  = "VOLUME."

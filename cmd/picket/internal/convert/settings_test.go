@@ -81,7 +81,7 @@ func TestEveryFlagHasItsOwnEffect(t *testing.T) {
 	}
 }
 
-func TestEverySettingIsDocumentedAndCompared(t *testing.T) {
+func TestEverySettingIsCompared(t *testing.T) {
 	read := func(path string) string {
 		text, err := os.ReadFile("../../../../" + path)
 		if err != nil {
@@ -89,16 +89,13 @@ func TestEverySettingIsDocumentedAndCompared(t *testing.T) {
 		}
 		return string(text)
 	}
-	page, lines, file := read("docs/reference/docker.md"), read("scripts/compare/docker/lines"), read("scripts/compare/docker/compose.yaml")
+	lines, file := read("scripts/compare/docker/lines"), read("scripts/compare/docker/compose.yaml")
 	notInDebiansDocker := []string{"annotation", "annotations", "health-start-interval", "start_interval", "subpath", "recursive"}
 	notInDockerCompose := []string{"constraints", "uid", "gid", "mode"} // only Swarm applies them
 	l := newRunLine("d")
 	l.flags.VisitAll(func(f *pflag.Flag) {
 		if l.keys[f.Name] == "" {
 			return
-		}
-		if !strings.Contains(page, "`--"+f.Name+"`") {
-			t.Errorf("the reference lacks --%s", f.Name)
 		}
 		used := regexp.MustCompile(`(?m)(^| )(--` + f.Name + `[ =]|-[a-z]?` + f.Shorthand + `[a-z]? )`)
 		if f.Shorthand == "" {
@@ -112,9 +109,6 @@ func TestEverySettingIsDocumentedAndCompared(t *testing.T) {
 		parts := strings.Split(key, ".")
 		if strings.ToUpper(parts[0]) == parts[0] || key == "ulimits.single" {
 			continue // a declaration, or compose-go's name for a value without keys
-		}
-		if !strings.Contains(page, "`"+parts[0]) {
-			t.Errorf("the reference lacks %s", key)
 		}
 		if last := parts[len(parts)-1]; !strings.Contains(file, last+":") && !slices.Contains(slices.Concat(notInDebiansDocker, notInDockerCompose), last) {
 			t.Errorf("the comparison lacks %s", key)
