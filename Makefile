@@ -367,7 +367,7 @@ generate:
 # reference regenerates the pages in docs/reference that come from the source. `go test ./...` fails if one of them is not current.
 reference:
 	PICKET_UPDATE_REFERENCE=1 go test -vet=off -count 1 -run '^TestReference' ./cmd/picket ./cmd/picket/internal/convert ./cmd/picketd \
-		./agent/api ./agent/internal/metrics ./internal/manifest
+		./agent/api ./agent/internal/metrics ./internal/manifest ./test/reference
 
 BENCH ?= .
 bench: deps build

@@ -16,6 +16,8 @@ const (
 	internalHeading = "\n## Internal annotations and labels\n"
 )
 
+var firstCell = regexp.MustCompile("(?m)^\\| `[^|]+")
+
 var ownName = regexp.MustCompile(`^(picket\.io/[\w.-]+|\w+\.picket\.io/)$`) // a key, or a prefix of keys
 
 func TestEveryAnnotationHasAnEntry(t *testing.T) {

@@ -5,81 +5,85 @@ import (
 	"go/constant"
 	"go/token"
 	"go/types"
-	"os"
 	"regexp"
-	"strings"
 	"testing"
 )
 
-const (
-	reasonsPage    = "docs/reference/reasons.md"
-	reasonsPackage = module + "internal/protocol/reasons"
-)
+const reasonsPackage = module + "internal/protocol/reasons"
 
-var (
-	// An entry has a heading, the places where the reason appears in italics, its cause, the reasons that share its fix, and the fix.
-	entryParts = regexp.MustCompile(`(?s)^(\S+)\n\n\*([^*]+)\*\n\n[^-*\s].+\n\n\*\*Fix:\*\* \S`)
-	// A reason that shares a fix is a list item with an anchor, its own places and its own cause.
-	itemParts   = regexp.MustCompile("^\"([^\"]+)\"></a>`(\\S+)` \\(\\*([^*]+)\\*\\):\\s+[^-*\\s]")
-	notInAnchor = regexp.MustCompile(`[./]`)
-	firstCell   = regexp.MustCompile("(?m)^\\| `[^|]+")
-	quotedName  = regexp.MustCompile("`([^` ]+)`")
-)
+var quotedName = regexp.MustCompile("`([^` ]+)`")
 
-// readReasons returns where each reason with an anchor appears according to the page, and all reasons that the page explains.
+// readReasons returns where each reason with an entry appears according to its comment, and all reasons that the comments explain.
 func readReasons(t *testing.T) (appearsAs map[string]string, explained map[string]bool) {
-	page, err := os.ReadFile("../../" + reasonsPage)
-	if err != nil {
-		t.Fatal(err)
-	}
-	appearsAs, explained = map[string]string{}, map[string]bool{}
-	lists := firstCell.FindAllString(string(page), -1)
-	add := func(reason, places string) {
-		if explained[reason] {
-			t.Errorf("%s has two entries for %s", reasonsPage, reason)
-		}
-		appearsAs[reason], explained[reason] = strings.Join(strings.Fields(places), " "), true
-		lists = append(lists, places)
-	}
-	for _, entry := range strings.Split(string(page), "\n### ")[1:] {
-		parts := entryParts.FindStringSubmatch(entry)
-		if parts == nil {
-			t.Errorf("%s: this entry lacks its places in italics, its cause or its fix:\n%s", reasonsPage, entry)
-			continue
-		}
-		add(parts[1], parts[2])
-		for _, item := range strings.Split(parts[0], "\n- <a id=")[1:] {
-			shared := itemParts.FindStringSubmatch(item)
-			if shared == nil || shared[1] != notInAnchor.ReplaceAllString(strings.ToLower(shared[2]), "") {
-				t.Errorf("%s: this item of %s lacks its anchor, its places in italics or its cause:\n%s", reasonsPage, parts[1], item)
-				continue
+	appearsAs = map[string]string{}
+	explained = map[string]bool{}
+
+	for _, section := range readSections(t) {
+		for _, entry := range section.entries {
+			for _, name := range entry.names {
+				explained[name] = true
 			}
-			add(shared[2], shared[3])
+			for _, quoted := range quotedName.FindAllStringSubmatch(entry.places(), -1) {
+				explained[quoted[1]] = true
+			}
+			if !section.isTable() {
+				appearsAs[entry.name()] = entry.places()
+			}
 		}
-	}
-	for _, name := range quotedName.FindAllStringSubmatch(strings.Join(lists, " "), -1) {
-		explained[name[1]] = true
 	}
 	return appearsAs, explained
 }
 
-func TestEveryReasonHasCauseAndFix(t *testing.T) {
+func TestEveryEntryHasCauseAndFix(t *testing.T) {
+	entries := map[string]reasonEntry{}
+	for _, section := range readSections(t) {
+		if section.isTable() {
+			continue
+		}
+		for _, entry := range section.entries {
+			if _, found := entries[entry.name()]; found {
+				t.Errorf("%s has two entries", entry.name())
+			}
+			entries[entry.name()] = entry
+		}
+	}
+
+	for name, entry := range entries {
+		if entry.fields[placesLabel] == "" || entry.fields[causeLabel] == "" {
+			t.Errorf("the comment of %s needs %q and %q", name, placesLabel, causeLabel)
+		}
+
+		fix, owner := entry.fields[fixLabel], entry.fields[sharedFixLabel]
+		switch {
+		case (fix == "") == (owner == ""):
+			t.Errorf("the comment of %s needs either %q or %q", name, fixLabel, sharedFixLabel)
+		case owner != "" && entries[owner].fields[fixLabel] == "":
+			t.Errorf("%s shares the fix of %s, which has no fix", name, owner)
+		}
+	}
+}
+
+func TestEveryReasonIsExplainedAndReported(t *testing.T) {
 	s := loadSource(t)
 	_, explained := readReasons(t)
 	used := map[types.Object]bool{}
 	for _, o := range s.info.Uses {
 		used[o] = true
 	}
-	for _, o := range s.declaredIn(reasonsPackage, "reasons.go") {
-		switch value := constant.StringVal(o.(*types.Const).Val()); {
-		case value != o.Name():
-			t.Errorf("reasons.%s must be named like its value, %s", o.Name(), value)
-		case !explained[value]:
-			t.Errorf("%s has no entry for %s", reasonsPage, value)
-		case !used[o]:
-			t.Errorf("nothing reports reasons.%s", value)
+
+	for _, file := range reasonFiles {
+		for _, o := range s.declaredIn(reasonsPackage, file.name) {
+			switch value := constant.StringVal(o.(*types.Const).Val()); {
+			case value != o.Name():
+				t.Errorf("reasons.%s must be named like its value, %s", o.Name(), value)
+			case !explained[value]:
+				t.Errorf("reasons.%s needs a comment", value)
+			case !used[o]:
+				t.Errorf("nothing reports reasons.%s", value)
+			}
 		}
 	}
+
 	for _, o := range s.declaredIn(module+"internal/advice/condition", "table.go") {
 		if !used[o] {
 			t.Errorf("nothing reports condition.%s: pass it to hosts.Manager.SetProblem", o.Name())

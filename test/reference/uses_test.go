@@ -13,8 +13,8 @@ import (
 	"github.com/picketd/picket/internal/plan/daemonset"
 )
 
-// The uses of a reason. A reason needs a heading or a list item of its own, whose text in italics has each of its uses, unless it is
-// only a detail. For a detail it is enough to be named in such a text or in a table.
+// The uses of a reason. A reason needs a comment of its own, whose field "Appears as" has each of its uses, unless it is only a
+// detail. For a detail it is enough to be named in such a field, or to be in a table.
 const (
 	warningEvent   = "Warning event"
 	nodeCondition  = "Node condition"
@@ -121,18 +121,18 @@ func TestReasonsAppearAsDocumented(t *testing.T) {
 	appearsAs, explained := readReasons(t)
 	for _, reason := range slices.Sorted(maps.Keys(uses)) {
 		if !explained[reason] {
-			t.Errorf("%s has no entry for %s %q", reasonsPage, reason, uses[reason])
+			t.Errorf("%s %q needs a constant with a comment in package reasons", reason, uses[reason])
 			continue
 		}
 		for _, use := range uses[reason] {
 			if use != detail && !strings.Contains(appearsAs[reason], use) {
-				t.Errorf("%s needs a heading or a list item %s, with %q in italics", reasonsPage, reason, use)
+				t.Errorf("%s needs a comment of its own in package reasons, with %q in %q", reason, use, placesLabel)
 			}
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(explained)) {
 		if uses[reason] == nil {
-			t.Errorf("%s explains %s, which picket does not report", reasonsPage, reason)
+			t.Errorf("package reasons explains %s, which picket does not report", reason)
 		}
 	}
 }

@@ -1,8 +1,8 @@
 // Package condition has one row for each Node condition that picketd reports. The agent, picket status and the dashboard read the rows,
 // and pods cannot write a condition that has a row.
 //
-// A new condition needs a row in table.go, a call of hosts.Manager.SetProblem, and an entry in docs/reference/reasons.md. The tests in
-// test/reference fail if the row is unused or the entry is missing.
+// A new condition needs a row in table.go, a call of hosts.Manager.SetProblem, and a constant with a comment in package reasons. The tests
+// in test/reference fail if the row is unused or the comment is missing.
 package condition
 
 import (
