@@ -3,8 +3,8 @@ package reasons
 // Pods and containers.
 const (
 	// Appears as: Warning event on the pod
-	// Cause: picketd ignores an annotation of the pod that only an admin may set, such as `picket.io/devices` or `picket.io/ulimits`,
-	// because an operator may have set it under an earlier release.
+	// Cause: Only an admin may set annotations such as `picket.io/devices` or `picket.io/ulimits`. picketd ignores such an annotation of
+	// this pod, because an operator may have set it under an earlier release.
 	// Fix: Delete the pod. If it has no DaemonSet, create it again.
 	AnnotationIgnored = "AnnotationIgnored"
 
@@ -120,8 +120,8 @@ const (
 	FailedScheduling = "FailedScheduling"
 
 	// Appears as: Node condition (reason `ProgramCutOff`), Warning event on the pod
-	// Cause: The pod takes the traffic of a program that listens on its host port. Or an earlier release started two pods with the same
-	// `hostPort`.
+	// Cause: The pod takes the traffic of a program that listens on its host port. The reason also appears if an earlier release has
+	// started two pods with the same `hostPort`.
 	// Fix: See [Host ports](pods.md#host-ports).
 	HostPortConflict = "HostPortConflict"
 	ProgramCutOff    = "ProgramCutOff"

@@ -71,7 +71,8 @@ const (
 	ImportsFillDisk = "ImportsFillDisk"
 
 	// Appears as: problem in `picket status` and the dashboard
-	// Cause: A door of an earlier release has stored an invalid `picket.io/overrides` or `picket.io/from-node`.
+	// Cause: The DaemonSet has an invalid `picket.io/overrides` or `picket.io/from-node`. Doors reject such a value, but a door of an
+	// earlier release has stored it.
 	// Fix: Correct or remove the annotation. `picket get ds NAME -o yaml | picket check -` lists all errors.
 	InvalidOverrides = "InvalidOverrides"
 

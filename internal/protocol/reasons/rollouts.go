@@ -82,8 +82,9 @@ const (
 	ConfigOutdated = "ConfigOutdated"
 
 	// Appears as: reason of `ConfigOutdated`
-	// Cause: An undo or a rollback restored an earlier template, but not its contents. picket lacks the ConfigMaps of a revision from
-	// before `picket.io/restart-on-config` took effect, and [erases earlier Secrets after an update](updates.md#secrets).
+	// Cause: An undo or a rollback restored an earlier template, but not its contents. picket
+	// [erases earlier Secrets after an update](updates.md#secrets). It also lacks the ConfigMaps of a revision from before
+	// `picket.io/restart-on-config` took effect.
 	// Fix: Apply the ConfigMap or Secret that this template needs. If the contents are right, run `picket rollout restart ds/NAME`.
 	ContentsNotRestored = "ContentsNotRestored"
 
@@ -289,7 +290,8 @@ const (
 	Held = "Held"
 
 	// Appears as: reason of `RolloutBlocked`
-	// Cause: No host of the current wave has run the new revision, or a host runs a release that does not support waves.
+	// Cause: No host of the current wave has run the new revision. The reason also appears if a host runs an earlier release that does not
+	// support waves.
 	// Fix: Run `picket why ds/NAME`, and repair the hosts that it lists. `picket rollout promote ds/NAME` continues without a test of the
 	// revision.
 	WaveStuck = "WaveStuck"

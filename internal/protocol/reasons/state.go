@@ -152,8 +152,8 @@ const (
 	UnreadableObject = "UnreadableObject"
 
 	// Appears as: Warning event on the Node, and problem in `picket status` and the dashboard
-	// Cause: The fleet comes from a release that cannot run beside this one, and some hosts are not upgraded yet. The upgraded hosts keep
-	// their containers running, but they reject changes and update no pod.
+	// Cause: The upgraded hosts wait for the hosts that are not upgraded yet. They keep their containers running, but they reject changes
+	// and update no pod. This happens only if the fleet comes from a release that cannot run beside this one.
 	// Fix: [Upgrade the listed hosts](../upgrades.md#upgrade-in-one-go), or remove those that are permanently gone with
 	// `picket delete node`.
 	UpgradeIncomplete = "UpgradeIncomplete"
