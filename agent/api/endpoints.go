@@ -36,7 +36,7 @@ func (c *call) endpointWarnings(objects *cache.Cache) []string {
 	var warnings []string
 	for _, service := range slices.Sorted(maps.Keys(omitted)) {
 		warnings = append(warnings, fmt.Sprintf("Service %s: pod addresses on other hosts are not listed (%s), because they are not unique in the "+
-			"fleet. Use hostNetwork, or give the hosts pod ranges and recreate the pods: see docs/services.md", service, omitted[service]))
+			"fleet. Use hostNetwork, or give the hosts pod ranges and recreate the pods: see docs/kubernetes.md#use-services", service, omitted[service]))
 	}
 	return warnings[:min(len(warnings), maxEndpointWarnings)]
 }

@@ -53,9 +53,9 @@ func (p *ServiceProxy) warnings(host string, sent, written cache.Object) []strin
 	switch {
 	case !ok || s.Spec.Type == corev1.ServiceTypeExternalName:
 	case manifest.ClusterIPs(s) == nil && sent.(*corev1.Service).Spec.ClusterIP == "":
-		return []string{"spec.clusterIP: the Service is headless, because the fleet has no ServiceCIDR: if it needs an address, see docs/services.md"}
+		return []string{"spec.clusterIP: the Service is headless, because the fleet has no ServiceCIDR: if it needs an address, see docs/kubernetes.md#use-services"}
 	case manifest.NeedsProxy(s) && !p.Runs():
-		return []string{"spec.clusterIP: no Service proxy runs on " + host + ", and the address works only on hosts that have one: run kube-proxy, see docs/services.md"}
+		return []string{"spec.clusterIP: no Service proxy runs on " + host + ", and the address works only on hosts that have one: run kube-proxy, see docs/kubernetes.md#use-services"}
 	}
 	return nil
 }

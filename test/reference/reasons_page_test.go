@@ -24,7 +24,7 @@ const reasonsIntroduction = "# Conditions and event reasons\n" +
 	"does not repeat these details. The text in italics shows where a reason appears. Reasons that share a fix are listed in one entry.\n" +
 	"\n" +
 	"The [glossary](../concepts/architecture.md#glossary) explains terms such as door and wave. For conditions and events that a daemon reports\n" +
-	"through the [pod API](../pod-api.md), see the documentation of that daemon.\n" +
+	"through the [pod API](../kubernetes.md#use-the-pod-api), see the documentation of that daemon.\n" +
 	"\n"
 
 func TestReferenceOfReasons(t *testing.T) {

@@ -101,7 +101,7 @@ func isHostsOwn(kind, name string) bool {
 }
 
 // listsOnlyLocalPods reports whether an object has the endpoints of the Service inert. Its pods are on the pod network and the fleet has no
-// pod ranges, so each host lists only its own pod (docs/services.md). checkEndpoints verifies that.
+// pod ranges, so each host lists only its own pod (docs/kubernetes.md#use-services). checkEndpoints verifies that.
 func listsOnlyLocalPods(o *unstructured.Unstructured) bool {
 	return o.GetKind() == "Endpoints" && o.GetName() == "inert" || o.GetLabels()[discoveryv1.LabelServiceName] == "inert"
 }

@@ -1,4 +1,4 @@
-# Runs kube-proxy on every host, so that the addresses of Services work. See docs/services.md.
+# Runs kube-proxy on every host, so that the addresses of Services work. See docs/kubernetes.md#use-services.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

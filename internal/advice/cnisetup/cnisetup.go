@@ -26,7 +26,7 @@ const (
 const Field = "spec.template.spec.volumes"
 
 const rangesAdvice = "a plugin that takes its addresses from spec.podCIDR, such as Flannel, also needs a ClusterCIDR with the plugin's network " +
-	"(see docs/network-daemons.md)"
+	"(see docs/kubernetes.md#connect-pods-across-hosts)"
 
 // Installer is a DaemonSet that can write to the host's CNI directories.
 type Installer struct {

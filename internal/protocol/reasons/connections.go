@@ -9,14 +9,14 @@ const (
 	ClockDiffers = "ClockDiffers"
 
 	// Appears as: Node condition (reason `HostRunsPods`), Warning event on the Node
-	// Cause: [`cluster.name`](../hosts.md#the-fleets-name) changed while the host was running pods. picketd ignores the new name, in case
+	// Cause: [`cluster.name`](../design/hosts.md#the-fleets-name) changed while the host was running pods. picketd ignores the new name, in case
 	// it is a typo.
 	// Fix: Follow the message.
 	FleetNameChanged = "FleetNameChanged"
 	HostRunsPods     = "HostRunsPods"
 
 	// Appears as: Node condition (reason `CertificatesOfAnotherFleet`)
-	// Cause: [`cluster.name`](../hosts.md#the-fleets-name) differs from the name in the host's certificates.
+	// Cause: [`cluster.name`](../design/hosts.md#the-fleets-name) differs from the name in the host's certificates.
 	// Fix: Follow the message.
 	FleetNameMismatch          = "FleetNameMismatch"
 	CertificatesOfAnotherFleet = "CertificatesOfAnotherFleet"
@@ -97,7 +97,7 @@ const (
 	PeerCannotJoin = "PeerCannotJoin"
 
 	// Appears as: Node condition (reason `CheckFailed`)
-	// Cause: A running host has failed a [connection check](../network.md#connection-checks) for 12 seconds.
+	// Cause: A running host has failed a [connection check](../design/network.md#connection-checks) for 12 seconds.
 	// Fix: Follow [A port is blocked](../troubleshooting/README.md#a-port-is-blocked). If the ports are open, a host may advertise an
 	// address that other hosts cannot reach: [set `cluster.advertise` and `api.advertise`](../network.md#the-hosts-address).
 	PeerUnreachable = "PeerUnreachable"

@@ -26,7 +26,7 @@ const (
 	// Meaning: A host deleted a pod to replace it with a new revision.
 	RollingUpdate = "RollingUpdate"
 
-	// Meaning: The pod got a new revision without a restart, because that revision [does not change it](updates.md#relabeled-pods).
+	// Meaning: The pod got a new revision without a restart, because that revision [does not change it](../design/revisions.md#relabeled-pods).
 	Relabeled = "Relabeled"
 
 	// Meaning: The registry reported another digest for a tag whose lookup had failed, so picketd started a rollout.

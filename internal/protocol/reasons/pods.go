@@ -185,7 +185,7 @@ const (
 	ProbeWarning = "ProbeWarning"
 
 	// Appears as: container state
-	// Cause: A container's exit code matched a [restart rule](pods.md#restart-rules) with the action `RestartAllContainers`.
+	// Cause: A container's exit code matched a [restart rule](../design/pods.md#restart-rules) with the action `RestartAllContainers`.
 	// Fix: If it repeats, find the container with that exit code in `picket describe pod POD`, and read its log.
 	RestartingAllContainers = "RestartingAllContainers"
 
@@ -222,7 +222,7 @@ const (
 	TerminationByKubelet = "TerminationByKubelet"
 
 	// Appears as: Warning event on the pod
-	// Cause: A container gets no [service account token](../pod-api.md#hosts-without-the-api), because it mounts a read-only volume above
+	// Cause: A container gets no [service account token](../design/pod-api.md#hosts-without-the-api), because it mounts a read-only volume above
 	// the token's directory, such as at `/var/run`.
 	// Fix: Follow the message.
 	TokenNotMounted = "TokenNotMounted"

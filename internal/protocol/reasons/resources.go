@@ -9,18 +9,18 @@ const (
 	CannotWrite    = "CannotWrite"
 
 	// Appears as: Node condition (reason `NoResponse`)
-	// Cause: No [DNS server](../services.md#resolve-service-names) in `runtime.clusterDNS` has answered for about 30 seconds.
+	// Cause: No [DNS server](../kubernetes.md#resolve-service-names) in `runtime.clusterDNS` has answered for about 30 seconds.
 	// Fix: Follow the message.
 	ClusterDNSUnavailable = "ClusterDNSUnavailable"
 
 	// Appears as: problem in `picket status`
-	// Cause: A DaemonSet [installs a CNI plugin](../network-daemons.md#install-a-network-plugin-from-a-daemonset) that the host is not
+	// Cause: A DaemonSet [installs a CNI plugin](../kubernetes.md#install-a-network-plugin-from-a-daemonset) that the host is not
 	// configured to use.
 	// Fix: Set the keys in the message and restart picketd, or exclude the host from the DaemonSet.
 	CNIPluginUnused = "CNIPluginUnused"
 
 	// Appears as: Warning event on the Service
-	// Cause: The Service got a new cluster IP because of an [address conflict](../services.md#address-conflicts).
+	// Cause: The Service got a new cluster IP because of an [address conflict](../design/pod-network.md#address-conflicts).
 	// Fix: Restart the pods that use the previous address, for example from an environment variable.
 	ClusterIPChanged = "ClusterIPChanged"
 
@@ -104,14 +104,14 @@ const (
 
 	// Appears as: Node condition (reason `SetupFailed`), Warning event on the Node
 	// Cause: picketd cannot serve the pod API, or cannot remove its route.
-	// Fix: See [Hosts without the API](../pod-api.md#hosts-without-the-api).
+	// Fix: See [Hosts without the API](../design/pod-api.md#hosts-without-the-api).
 	PodAPIUnavailable = "PodAPIUnavailable"
 	SetupFailed       = "SetupFailed"
 
 	// Appears as: Node condition (reason `NetworkPluginNotReady`)
 	// Cause: The CNI configuration in `runtime.cniConf`, or one of its plugins, is missing or invalid. New pods without `hostNetwork` are
 	// Pending.
-	// Fix: [Install the network plugin](../network-daemons.md#install-a-network-plugin-from-a-daemonset), check its pod on the host, or
+	// Fix: [Install the network plugin](../kubernetes.md#install-a-network-plugin-from-a-daemonset), check its pod on the host, or
 	// correct your own configuration.
 	PodNetworkNotReady    = "PodNetworkNotReady"
 	NetworkPluginNotReady = "NetworkPluginNotReady"
@@ -129,7 +129,7 @@ const (
 	ForwardingRefused = "ForwardingRefused"
 
 	// Appears as: Warning event on the Node, reason of [`PodRangeProblem`](#podrangeproblem)
-	// Cause: The host has lost its [pod range](../network-daemons.md#give-each-host-a-pod-range). The condition lasts while pods or network
+	// Cause: The host has lost its [pod range](../kubernetes.md#give-each-host-a-pod-range). The condition lasts while pods or network
 	// interfaces still use that range.
 	// Fix: Delete the listed pods. With a network plugin, reboot the host instead.
 	PodRangeChanged = "PodRangeChanged"
@@ -140,7 +140,7 @@ const (
 	PodRangeNotAssigned = "PodRangeNotAssigned"
 
 	// Appears as: Node condition
-	// Cause: The host has no [pod range](../network-daemons.md#give-each-host-a-pod-range), or cannot use it as intended.
+	// Cause: The host has no [pod range](../kubernetes.md#give-each-host-a-pod-range), or cannot use it as intended.
 	// Fix: Look up its reason: [`PodRangeChanged`](#podrangechanged), [`PodRangeNotAssigned`](#podrangenotassigned),
 	// [`PodRangesExhausted`](#podrangesexhausted), [`PodRangeOverlap`](#podrangeoverlap) or
 	// [`PodRangeOutsideClusterCIDR`](#podrangeoutsideclustercidr).
@@ -158,7 +158,7 @@ const (
 
 	// Appears as: reason of [`PodRangeProblem`](#podrangeproblem)
 	// Cause: The range is from a deleted ClusterCIDR.
-	// Fix: Create the ClusterCIDR again, or [give the host a new range](../network-daemons.md#change-the-ranges).
+	// Fix: Create the ClusterCIDR again, or [give the host a new range](../kubernetes.md#change-the-ranges).
 	PodRangeOutsideClusterCIDR = "PodRangeOutsideClusterCIDR"
 
 	// Appears as: Node condition (reason `SetupFailed`)
@@ -169,7 +169,7 @@ const (
 
 	// Appears as: Node condition (reason `RefusedRepeatedly`)
 	// Cause: The pod API keeps rejecting or throttling the requests of a pod.
-	// Fix: See [Rejected requests](../pod-api.md#rejected-requests).
+	// Fix: See [Rejected requests](../design/pod-api.md#rejected-requests).
 	PodRequestsRefused = "PodRequestsRefused"
 	RefusedRepeatedly  = "RefusedRepeatedly"
 
@@ -194,7 +194,7 @@ const (
 	LoginRequired         = "LoginRequired"
 
 	// Appears as: Node condition (reason `AddressOrPortTaken`)
-	// Cause: Two Services [have the same cluster IP or node port](../services.md#address-conflicts). Or a Service has a host's address, or
+	// Cause: Two Services [have the same cluster IP or node port](../design/pod-network.md#address-conflicts). Or a Service has a host's address, or
 	// cannot get an address from a ServiceCIDR.
 	// Fix: Change or remove the Service's `clusterIP` or `nodePort`. To accept its current address, run
 	// `picket annotate service NAME picket.io/cluster-ip-origin-`. If the ranges are full or deleted, create a ServiceCIDR.
@@ -203,7 +203,7 @@ const (
 
 	// Appears as: Node condition (reason `NoPodRange` or `OutsidePodRange`)
 	// Cause: Other hosts send no traffic to a Service's pods on this host, because their addresses are not from the host's pod range.
-	// Fix: See [Pods on other hosts](../services.md#pods-on-other-hosts). A network plugin must assign addresses from the Node's
+	// Fix: See [Pods on other hosts](../design/pod-network.md#pods-on-other-hosts). A network plugin must assign addresses from the Node's
 	// `spec.podCIDRs`. Then replace the pods.
 	ServiceEndpointsOmitted = "ServiceEndpointsOmitted"
 	NoPodRange              = "NoPodRange"
@@ -211,7 +211,7 @@ const (
 	// Appears as: Node condition (reason `NoProxyConnected`)
 	// Cause: A Service has a cluster IP, but no proxy has run on this host for about 45 seconds, or for two minutes after picketd has
 	// started.
-	// Fix: [Run kube-proxy](../services.md#run-kube-proxy), or create the Services again with `clusterIP: None`.
+	// Fix: [Run kube-proxy](../kubernetes.md#run-kube-proxy), or create the Services again with `clusterIP: None`.
 	ServiceProxyMissing = "ServiceProxyMissing"
 	NoProxyConnected    = "NoProxyConnected"
 )

@@ -38,7 +38,7 @@ const (
 	NotAvailable = "NotAvailable"
 
 	// Appears as: DaemonSet condition (reason `RestoredPodFails` or `MostPodsFail`)
-	// Cause: Pods of a protected DaemonSet [still fail after a rollback](updates.md#a-rollback-that-does-not-help), for example because a
+	// Cause: Pods of a protected DaemonSet [still fail after a rollback](../design/rollouts.md#checking-the-verdict), for example because a
 	// backend is down.
 	// Fix: Check the services that the pods depend on. Apply a corrected version, or try the change again with the command that
 	// `picket status` prints.
@@ -58,12 +58,12 @@ const (
 	CertificateInUseExpires = "CertificateInUseExpires"
 
 	// Appears as: reason of `RolloutBlocked` and `Stalled`, Warning event on the DaemonSet
-	// Cause: Updated hosts have [failed the wave check](updates.md#when-a-wave-ends-or-fails), so the update halts or is rolled back.
+	// Cause: Updated hosts have [failed the wave check](../design/rollouts-checks.md#when-a-wave-ends-or-fails), so the update halts or is rolled back.
 	// Fix: Correct or undo the change, or correct the query. `picket rollout promote ds/NAME` continues a halted update anyway.
 	CheckFailed = "CheckFailed"
 
 	// Appears as: reason of `RolloutBlocked`
-	// Cause: The soak time is over, but the [wave check](updates.md#when-a-wave-ends-or-fails) has neither passed nor failed, for example
+	// Cause: The soak time is over, but the [wave check](../design/rollouts-checks.md#when-a-wave-ends-or-fails) has neither passed nor failed, for example
 	// because the query has no result.
 	// Fix: Run `picket why ds/NAME` on a door for each host's value or error. Repair Prometheus, `prometheus.url` or the query. If the new
 	// pod has stopped reporting, undo the change. `picket rollout promote ds/NAME` skips the check.
@@ -89,7 +89,7 @@ const (
 	ContentsNotRestored = "ContentsNotRestored"
 
 	// Appears as: reason in `picket why`, cause of a failed update
-	// Cause: A canary [lost contact](updates.md#a-canary-without-contact) with the other hosts while it ran the new pod.
+	// Cause: A canary [lost contact](../design/rollouts.md#a-canary-without-contact) with the other hosts while it ran the new pod.
 	// Fix: Look for routes, firewall rules or interfaces that the new version changes. If the network was the cause, run
 	// `picket rollout accept ds/NAME`, and apply the change again.
 	CutOff = "CutOff"
@@ -225,7 +225,7 @@ const (
 	RollbackFailed = "RollbackFailed"
 
 	// Appears as: Warning event on the DaemonSet
-	// Cause: Most pods failed after a rollback, so picketd has [returned to your change](updates.md#a-rollback-that-does-not-help).
+	// Cause: Most pods failed after a rollback, so picketd has [returned to your change](../design/rollouts.md#checking-the-verdict).
 	// Fix: If you do not want the change, run `picket rollout undo ds/NAME`.
 	RollbackReverted = "RollbackReverted"
 

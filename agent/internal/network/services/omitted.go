@@ -35,7 +35,7 @@ func (m *Manager) omittedEndpoints() (reason, message string) {
 	}
 	intro := "other hosts cannot reach this host's pods through Service " + objects.ListKeys(names)
 	if len(ranges) == 0 {
-		return reasons.NoPodRange, intro + ", because this host has no pod range: create a ClusterCIDR (see docs/network-daemons.md), set " +
+		return reasons.NoPodRange, intro + ", because this host has no pod range: create a ClusterCIDR (see docs/kubernetes.md#connect-pods-across-hosts), set " +
 			"internalTrafficPolicy: Local in the Service, or use hostNetwork"
 	}
 	return reasons.OutsidePodRange, fmt.Sprintf("%s, because their addresses are outside the host's pod range %s: make the network plugin use the Node's "+

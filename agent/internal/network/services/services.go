@@ -35,7 +35,7 @@ const (
 )
 
 const proxyMissing = "Services with a cluster IP do not work on this host, because no Service proxy runs here: " +
-	"run kube-proxy on this host, see docs/services.md"
+	"run kube-proxy on this host, see docs/kubernetes.md#use-services"
 
 var apiService = manifest.Ref{Kind: manifest.KindService, Namespace: metav1.NamespaceDefault, Name: pod.APIServiceName}
 

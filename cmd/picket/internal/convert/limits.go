@@ -18,7 +18,7 @@ import (
 
 const maxComposeBytes = 3 << 20
 
-// limit bounds one quantity of a project. docs/reference/docker.md lists all limits.
+// limit bounds one quantity of a project. docs/design/compose.md lists all limits.
 type limit struct {
 	most int
 	text string // has a verb for most, which is shown in MiB if it is a multiple of that
