@@ -81,7 +81,7 @@ oidc:
   # The issuers whose ID tokens the door accepts. Each has url, audience, rules, and optionally usernameClaim and caFile.
   #issuers: []
 
-# The API for the pods of this host, with tokens, RBAC and the name kubernetes.default.svc. See docs/kubernetes.md#use-the-pod-api.
+# The API for the pods of this host, with tokens, RBAC and the name kubernetes.default.svc. See docs/kubernetes.md.
 podAPI:
   # An IPv4 address that nothing in your network uses. It may be the same on every host. If it is "", the pod API is disabled and pods
   # get no token.
@@ -121,7 +121,7 @@ runtime:
   #cniConf: ""
   # The addresses of the pods on the built-in bridge. They may be the same on every host. For IPv4 and IPv6, write two networks, such
   # as 10.88.0.0/16,fd00:88::/64. Podman also uses 10.88.0.0/16 by default, so choose another network on a host that runs Podman.
-  # If the host has a pod range (spec.podCIDR of its Node), that range is used instead. See docs/kubernetes.md#connect-pods-across-hosts.
+  # If the host has a pod range (spec.podCIDR of its Node), that range is used instead. See docs/kubernetes.md.
   # On a host without IPv4, fd00:88::/64 is added to the default.
   #podCIDR: 10.88.0.0/16
   # The directory of the containers' logs, where log shippers expect them.
@@ -141,7 +141,7 @@ runtime:
   # does not leave the host. See docs/network.md.
   #skipFirewallCheck: false
   # The IP addresses of the DNS servers for pods with dnsPolicy ClusterFirst, which is the default policy. Without any, pods use the
-  # host's DNS servers. A change applies to a pod when one of its containers starts. See docs/kubernetes.md#use-services.
+  # host's DNS servers. A change applies to a pod when one of its containers starts. See docs/kubernetes.md.
   #clusterDNS: []      # such as ["10.87.0.1"]
   # The DNS domain of Services and pods.
   #clusterDomain: cluster.local

@@ -142,7 +142,7 @@ func TestRealPodsReachTheAPI(t *testing.T) {
 		t.Errorf("a deleted namespace has objects:\n%s", got)
 	}
 
-	// The keys are replaced as docs/kubernetes.md#use-the-pod-api describes. The new pods are on the network of a CNI configuration.
+	// The keys are replaced as docs/kubernetes.md describes. The new pods are on the network of a CNI configuration.
 	oldToken := inPod("bridge", "cat "+mounted+"/token")
 	run("rm " + h.cfg.DataDir + "/pod-api-keys.json")
 	h.cfg.Runtime.CNIConf = writeCNIConf(t)

@@ -1,5 +1,5 @@
 # Resolves the names of Services for the pods of each host, and forwards other names to the host's DNS servers. It answers on port 53 of
-# the pod API's address, which every host has, so it needs no kube-proxy. Set runtime.clusterDNS to that address. See docs/kubernetes.md#use-services.
+# the pod API's address, which every host has, so it needs no kube-proxy. Set runtime.clusterDNS to that address. See docs/kubernetes.md.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
