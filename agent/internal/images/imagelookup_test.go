@@ -249,10 +249,10 @@ func TestImportedImageWithPolicyAlways(t *testing.T) {
 			put(h, changed(agenttest.Latest, change))
 			time.Sleep(time.Minute)
 			status := h.FleetStatus()
-			if !h.RunsDigest(runtimetest.Digest(agenttest.Latest, "ours")) || !h.RolledOut() || !status.OK || !strings.Contains(status.DaemonSets[0].Message, "answered 404") {
+			if !h.RunsDigest(runtimetest.Digest(agenttest.Latest, "ours")) || !h.RolledOut() || !status.OK || status.DaemonSets[0].Message != "" {
 				t.Errorf("picket status reports %+v", status)
 			}
-			if c := imagesCondition(h); c.Reason != "ImportedImage" {
+			if c := imagesCondition(h); c.Reason != "ImportedImage" || !strings.Contains(c.Message, "answered 404") {
 				t.Errorf("the condition is %+v", c)
 			}
 		}
