@@ -9,8 +9,10 @@ import (
 // emptyWaves implements daemonset.WaveProgress.Empty. It is nil unless an update of a DaemonSet is in its waves.
 func (m *Manager) emptyWaves(d *specs.Entry) []bool {
 	stage := d.Common.Stage
+	hasWaves := d.Job == nil && len(d.Waves) > 0
 	hasBegun := stage.Number > 0 || d.IsPending()
-	if d.Job != nil || len(d.Waves) == 0 || stage.IsLast() || !hasBegun {
+	isInWaves := hasWaves && hasBegun && !stage.IsLast()
+	if !isInWaves {
 		return nil
 	}
 

@@ -20,7 +20,8 @@ type TurnTime struct {
 func (t TurnTime) After(wasInTurn bool, decision *daemonset.Decision, revision string, now time.Time) TurnTime {
 	switch isInTurn := decision.Memory.Updating; {
 	case isInTurn && !wasInTurn:
-		t.Began, t.Revision = now, revision
+		t.Began = now
+		t.Revision = revision
 		return t
 	case isInTurn, t.Began.IsZero():
 		return t
@@ -29,9 +30,11 @@ func (t TurnTime) After(wasInTurn bool, decision *daemonset.Decision, revision s
 	// A turn that ends with another revision includes a failure and its rollback.
 	hasSucceeded := decision.Status.Available && decision.Status.Revision == t.Revision
 	if hasSucceeded && now.After(t.Began) {
-		t.Last, t.LastRevision = now.Sub(t.Began), t.Revision
+		t.Last = now.Sub(t.Began)
+		t.LastRevision = t.Revision
 	}
-	t.Began, t.Revision = time.Time{}, ""
+	t.Began = time.Time{}
+	t.Revision = ""
 	return t
 }
 

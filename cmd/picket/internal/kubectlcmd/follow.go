@@ -167,7 +167,8 @@ func (f *follower) show(ctx context.Context, why *whyinfo.Why) {
 		}
 		f.update.Change = change
 	}
-	f.update.Why, f.update.Err = why, nil
+	f.update.Why = why
+	f.update.Err = nil
 	f.display.Show(f.update)
 
 	out := cli.Escaping(f.display)
@@ -184,7 +185,8 @@ func (f *follower) showFailure(restored *whyinfo.Why) {
 	why.Hosts = slices.Clone(why.Hosts)
 	for i := range why.Hosts {
 		if h := &why.Hosts[i]; h.Host == restored.Failure.Host && h.Reason != reasons.Aside {
-			h.Current, h.State = true, reasons.Failed
+			h.Current = true
+			h.State = reasons.Failed
 		}
 	}
 	f.update.Why = &why

@@ -63,7 +63,8 @@ func newWaitSession(f cmdutil.Factory, errOut io.Writer, timeout time.Duration) 
 	}
 
 	s := &waitSession{factory: f, client: client, display: rolloutview.New(errOut), timeout: timeout}
-	s.began, s.inProgress = time.Now(), map[types.NamespacedName]bool{}
+	s.began = time.Now()
+	s.inProgress = map[types.NamespacedName]bool{}
 	return s, nil
 }
 

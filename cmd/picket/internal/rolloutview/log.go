@@ -55,8 +55,11 @@ func (l *log) Show(u Update) {
 	}
 	l.isCutOff = u.Err != nil
 	if l.revision != why.Rollout.RevisionHash || l.hosts == nil {
-		l.revision, l.hosts, l.printed = why.Rollout.RevisionHash, map[string]loggedHost{}, map[string]bool{}
-		l.ready, l.counted = 0, now
+		l.revision = why.Rollout.RevisionHash
+		l.hosts = map[string]loggedHost{}
+		l.printed = map[string]bool{}
+		l.ready = 0
+		l.counted = now
 		l.print(u.headline())
 	}
 

@@ -39,7 +39,7 @@ var phaseTexts = map[phase]string{
 
 // isBusy reports whether the host leaves the phase by itself.
 func (p phase) isBusy() bool {
-	return p == phaseWatching || p == phaseStarting || p == phaseStopping || p == phasePreparing
+	return slices.Contains([]phase{phaseWatching, phaseStarting, phaseStopping, phasePreparing}, p)
 }
 
 // row describes the hosts that are in the same phase.
@@ -103,7 +103,8 @@ func phaseOf(h whyinfo.Host, now time.Time) phase {
 	cannotStart := h.Reason == reasons.Aside || h.Reason == reasons.SurgePodFails
 	isBetweenCrashes := h.Disruptions > 0 && h.State != reasons.Available
 	hasFailed := h.State == reasons.Failed || h.Reason == reasons.Unstable
-	newPodFails := h.Current && (report.HasError(h, now) || isBetweenCrashes || hasFailed)
+	podFails := report.HasError(h, now) || isBetweenCrashes || hasFailed
+	newPodFails := h.Current && podFails
 
 	switch {
 	case h.State == reasons.Silent, h.State == reasons.Rebooting:
