@@ -85,9 +85,9 @@ func (f isolatedFleet) Transport(node string) (http.RoundTripper, error) {
 	return f.Fleet.Transport(node)
 }
 
-// documentedCeiling returns a function that reports whether SECURITY.md allows a verb on a resource or path without a restriction.
+// documentedCeiling returns a function that reports whether trust.md allows a verb on a resource or path without a restriction.
 func documentedCeiling(t *testing.T) func(verb, what string) bool {
-	text, err := os.ReadFile("../../SECURITY.md")
+	text, err := os.ReadFile("../../docs/design/trust.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +125,7 @@ func issueToken(t *testing.T, o *api.Options) string {
 	return token
 }
 
-// With cluster-admin, a token may do what SECURITY.md lists, and gets the same answers from a door and a plain host.
+// With cluster-admin, a token may do what docs/design/trust.md lists, and gets the same answers from a door and a plain host.
 func TestEveryRouteWithAToken(t *testing.T) {
 	longtest.SkipIfShort(t)
 	tokens := map[string]string{} // by host
@@ -184,7 +184,7 @@ func TestEveryRouteWithAToken(t *testing.T) {
 		}
 		refused := a.code == http.StatusForbidden && strings.Contains(a.status.Message, ceilingText)
 		if refused == allows(r.verb, r.what) || !refused && !slices.Contains([]int{200, 201, 400, 404, 415, 422}, a.code) {
-			t.Errorf("%s %s: SECURITY.md allows it: %v, the answer is %d %.300s", r.verb, r.what, allows(r.verb, r.what), a.code, a.body)
+			t.Errorf("%s %s: docs/design/trust.md allows it: %v, the answer is %d %.300s", r.verb, r.what, allows(r.verb, r.what), a.code, a.body)
 		}
 	}
 	for _, h := range hosts {

@@ -10,7 +10,7 @@ import (
 
 // ceiling lists all that a pod may ever do in the API, except for the ConfigMaps and Secrets in Reach. Except for Leases, it has only what a
 // plain host can answer without another host. A resource that is added to the API is refused until it is added here and in
-// SECURITY.md.
+// docs/design/trust.md.
 var ceiling = append([]rbacv1.PolicyRule{
 	rule(read, "", "endpoints events namespaces nodes pods serviceaccounts services"),
 	rule("get", "", "namespaces/status nodes/status pods/log pods/status"),
