@@ -153,13 +153,13 @@ func (f *fleet) checkInterruptedRotations() {
 
 // checkLostKeys follows the manual. Then it moves a host to another fleet.
 func (f *fleet) checkLostKeys() {
-	recipe, err := recipes.Block("../../docs/certificates.md", "picket pki init --dir=next")
+	recipe, err := recipes.Block("../../docs/design/certificates-procedures.md", "picket pki init --dir=next")
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	before := f.containers()
 	f.shell("rm -r prod/pki && cd host-01/root/etc/picket/pki && cp ca.crt gossip.keys ~ && cd && " + recipe + "\nmv next prod/pki")
-	f.shell(printed(f.t, "ansible-playbook -i inventory.yml picketd.picket.rotate_authority")[0])
+	f.shell(printedOn(f.t, designPage, "ansible-playbook -i inventory.yml picketd.picket.rotate_authority")[0])
 	f.shell("for host in host-0?; do cmp prod/pki/ca.crt $host/root/etc/picket/pki/ca.crt; done")
 	f.checkRoles()
 	if f.containers() != before {

@@ -16,6 +16,7 @@ const (
 	usersDoc        = "../../docs/users.md"
 	hostsDoc        = "../../docs/hosts.md"
 	certificatesDoc = "../../docs/certificates.md"
+	proceduresDoc   = "../../docs/design/certificates-procedures.md"
 )
 
 // place identifies a section of a page.
@@ -29,10 +30,10 @@ type recipe struct {
 
 var recipes = []recipe{
 	{[]place{{theft, "The CA key is stolen"}, {certificatesDoc, "Replace the CA"}}, stolenAuthority},
-	{[]place{{certificatesDoc, "Replace a lost CA key"}}, lostAuthority},
+	{[]place{{proceduresDoc, "Replace a lost CA key"}}, lostAuthority},
 	{[]place{{theft, "An attacker had admin access"}}, stolenAdmin},
-	{[]place{{certificatesDoc, "Rebuild a lost fleet"}}, allHostsLost},
-	{[]place{{certificatesDoc, "Replace a stolen renewal key"}}, stolenRenewalKey},
+	{[]place{{proceduresDoc, "Rebuild a lost fleet"}}, allHostsLost},
+	{[]place{{proceduresDoc, "Replace a stolen renewal key"}}, stolenRenewalKey},
 	{[]place{{theft, "A host or door is compromised"}}, stolenHost},
 	{[]place{{theft, "A gossip key is stolen"}}, replaceGossipKeys},
 	{[]place{
@@ -57,7 +58,7 @@ var setupSections = []place{
 	{recovery, "Daily backups"},
 	{certificatesDoc, "Create a fleet"},
 	{certificatesDoc, "Turn on automatic renewal"},
-	{certificatesDoc, "Enable join tokens"},
+	{proceduresDoc, "Enable join tokens"},
 	{certificatesDoc, "Automatic renewal"},
 	{certificatesDoc, "Rotate the gossip key"},
 	{certificatesDoc, "Automatic delivery"},
@@ -72,7 +73,7 @@ var setupSections = []place{
 
 // A page cannot gain a section with commands that no test runs. TestRealRecipes fails for a new command in a known section.
 func TestEverySectionHasATest(t *testing.T) {
-	for _, page := range []string{security, theft, recovery, certificatesDoc, tasksPage} {
+	for _, page := range []string{security, theft, recovery, certificatesDoc, proceduresDoc, tasksPage} {
 		sections, err := ReadPage(page)
 		if err != nil {
 			t.Fatal(err)

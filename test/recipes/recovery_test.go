@@ -74,9 +74,9 @@ func reinstallAll(r *reader, certify func(*lab.Host)) {
 		certify(h)
 	}
 	r.start(r.hosts[:2]...)
-	r.contains(r.run(r.printedIn(certificatesDoc, heading, "get nodes")), "host-01", "host-02")
-	r.run(r.printedIn(certificatesDoc, heading, "picket finish-upgrade"))
-	r.run(r.printedIn(certificatesDoc, heading, "picket restore"))
+	r.contains(r.run(r.printedIn(proceduresDoc, heading, "get nodes")), "host-01", "host-02")
+	r.run(r.printedIn(proceduresDoc, heading, "picket finish-upgrade"))
+	r.run(r.printedIn(proceduresDoc, heading, "picket restore"))
 	r.start(r.plain)
 	r.webRuns()
 	r.until("picket get node host-07 --show-labels", "rack=r7")
