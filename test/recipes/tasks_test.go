@@ -10,6 +10,7 @@ import (
 const tasksPage = "../../docs/tasks.md"
 
 const (
+	introduction   = "Common tasks"
 	someHosts      = "Run a daemon on some hosts only"
 	changePassword = "Change a password"
 	passwordStore  = "Use passwords from Vault or a similar store"
@@ -21,6 +22,7 @@ const (
 )
 
 var taskSections = []place{
+	{tasksPage, introduction},
 	{tasksPage, someHosts},
 	{tasksPage, changePassword},
 	{tasksPage, passwordStore},
@@ -42,6 +44,7 @@ var oneDaemonSections = []place{
 func commonTasks(r *reader) {
 	r.run(r.task(someHosts, "label node") + " && " + r.task(someHosts, "--node-selector"))
 	r.runsOn("db-agent", "host-07")
+	r.contains(r.run(r.task(introduction, "get daemonsets")), "db-agent", "web")
 	r.contains(r.run(r.task(besideDocker, "get pods")), "db-agent")
 	r.run("picket delete ds/db-agent")
 	r.useRegistry()
@@ -49,7 +52,9 @@ func commonTasks(r *reader) {
 	original := r.run("picket get secret login -o yaml | grep -v 'resourceVersion\\|uid\\|creationTimestamp'")
 	r.run(`picket patch ds/web --type=json -p '[{"op":"remove","path":"/spec/template/spec/nodeSelector"}]'`)
 	r.runsOn("web", "host-01 host-02 host-07")
-	r.run(strings.Replace(r.task(changePassword, "create secret"), "PASSWORD", "first", 1))
+	r.contains(r.run(r.task(changePassword, "get secrets")), "login")
+	r.run(r.task(changePassword, "read -rsp") + " <<<first && " + r.task(changePassword, "create secret"))
+	r.contains(r.run(r.task(changePassword, "describe secret")), "password")
 	r.until("picket exec ds/web -- cat /login/password", "first")
 	r.run(r.task(changePassword, "rollout restart") + " && picket rollout status ds/web")
 
