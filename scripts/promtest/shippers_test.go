@@ -39,9 +39,9 @@ var shipperStories = []struct {
 	{"an error is long past", "0+10x10", "0 1x9", "9m", 1},
 }
 
-// The checks of docs/host-logs.md pass only if the shipper's output for the backend delivers.
+// The checks of docs/design/log-shippers.md pass only if the shipper's output for the backend delivers.
 func TestChecksForOtherShippers(t *testing.T) {
-	page, err := os.ReadFile("../../docs/host-logs.md")
+	page, err := os.ReadFile("../../docs/design/log-shippers.md")
 	if err != nil {
 		t.Fatal(err)
 	}
