@@ -64,12 +64,12 @@ func TestRealDaemonsPodRanges(t *testing.T) {
 	f.awaitHealthy(door, near)
 }
 
-// recommendedJob returns the job for the role pod in docs/metrics.md, changed to use the pod's token and the path of the test's daemon.
+// recommendedJob returns the job for the role pod in the manual, changed to use the pod's token and the path of the test's daemon.
 func recommendedJob(t *testing.T) string {
 	t.Helper()
-	job := regexp.MustCompile(`(?m)^   - job_name: pods.*\n(     .*\n)+`).FindString(readFile(t, "../../docs/metrics.md"))
+	job := regexp.MustCompile(`(?m)^   - job_name: pods.*\n(     .*\n)+`).FindString(readFile(t, "../../docs/design/monitoring.md"))
 	if job == "" {
-		t.Fatal("docs/metrics.md lacks the job pods")
+		t.Fatal("docs/design/monitoring.md lacks the job pods")
 	}
 	return regexp.MustCompile(`, kubeconfig_file: [^}]*`).ReplaceAllString(job, "") + "     metrics_path: /cgi-bin/who\n"
 }

@@ -1,4 +1,4 @@
-# One Prometheus for the fleet. The test adds the job that docs/metrics.md recommends; the job unfiltered lacks its rule for addresses.
+# One Prometheus for the fleet. The test adds the job of docs/design/monitoring.md; the job unfiltered lacks its rule for addresses.
 {apiVersion: v1, kind: ServiceAccount, metadata: {name: central}}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
