@@ -85,6 +85,24 @@ func rebuiltDoor(r *reader) {
 	r.on(r.plain).until("picket get node host-07 --show-labels", "rack=r7")
 }
 
+// rebuiltFleet loses all hosts, and restores the backup into a new fleet.
+func rebuiltFleet(r *reader) {
+	backUpWithKey(r)
+	r.run("mv picket-fleet lost")
+	for _, h := range r.hosts {
+		r.wipe(h)
+	}
+	for _, h := range r.hosts {
+		r.must(h.Start(r.t.Context()))
+	}
+	invitation := suggested(r.run(r.printed("picket init")+r.addressed(" --address=10.0.0.1")), "join")[0]
+	r.run(r.printed("picket restore"))
+	for _, h := range r.hosts[1:] {
+		r.on(h).run(invitation)
+	}
+	r.until("picket get node host-07 --show-labels", "rack=r7")
+}
+
 // replaceDoor loses host-01, and moves the shell to host-02, which makeDoor makes the door.
 func replaceDoor(r *reader, makeDoor func()) {
 	r.keepsContainer(func() {

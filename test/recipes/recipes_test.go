@@ -14,6 +14,7 @@ const (
 	theft           = "../../docs/theft.md"
 	recovery        = "../../docs/recovery.md"
 	usersDoc        = "../../docs/users.md"
+	backupsDoc      = "../../docs/design/backups.md"
 	hostsDoc        = "../../docs/hosts.md"
 	certificatesDoc = "../../docs/certificates.md"
 	proceduresDoc   = "../../docs/design/certificates-procedures.md"
@@ -32,14 +33,17 @@ var recipes = []recipe{
 	{[]place{{theft, "The CA key is stolen"}, {certificatesDoc, "Replace the CA"}}, stolenAuthority},
 	{[]place{{proceduresDoc, "Replace a lost CA key"}}, lostAuthority},
 	{[]place{{theft, "An attacker had admin access"}}, stolenAdmin},
-	{[]place{{proceduresDoc, "Rebuild a lost fleet"}}, allHostsLost},
+	{[]place{{proceduresDoc, "Rebuild a lost fleet"}, {recovery, "Rebuild with Ansible"}}, allHostsLost},
 	{[]place{{proceduresDoc, "Replace a stolen renewal key"}}, stolenRenewalKey},
 	{[]place{{theft, "A host or door is compromised"}}, stolenHost},
 	{[]place{{theft, "A gossip key is stolen"}}, replaceGossipKeys},
 	{[]place{
 		{theft, "A kubeconfig is stolen"}, {security, "Security model"}, {security, "Report a vulnerability"}, {security, "Who is trusted"},
 	}, stolenKubeconfig},
-	{[]place{{recovery, "Take a backup"}, {recovery, "Restore a backup"}, {recovery, "Backup file format"}}, backUpAndRestore},
+	{[]place{
+		{recovery, "Take a backup"}, {recovery, "Restore a backup"},
+		{backupsDoc, "Compare an object with a backup"}, {backupsDoc, "Read the Secrets of a backup"},
+	}, backUpAndRestore},
 	{[]place{{certificatesDoc, "Issue a new host certificate"}, {recovery, "A host is permanently lost"}}, lostHost},
 	{[]place{{hostsDoc, "Remove a host"}}, removeHost},
 }
@@ -48,7 +52,8 @@ var recipes = []recipe{
 var quickStartRecipes = []recipe{
 	{[]place{{recovery, "Replace a failed disk"}, {recovery, "Recover missing data"}, {recovery, "Restore a snapshot"}}, rebuiltDoor},
 	{[]place{{recovery, "The only door is lost"}, {usersDoc, "Renew a kubeconfig"}}, lostDoor},
-	{[]place{{recovery, "The CA key is lost"}, {hostsDoc, "Reset a host"}}, lostDoorAndAuthority},
+	{[]place{{backupsDoc, "Create a new CA"}, {hostsDoc, "Reset a host"}}, lostDoorAndAuthority},
+	{[]place{{recovery, "All hosts are lost"}}, rebuiltFleet},
 	{taskSections, commonTasks},
 }
 
@@ -73,7 +78,7 @@ var setupSections = []place{
 
 // A page cannot gain a section with commands that no test runs. TestRealRecipes fails for a new command in a known section.
 func TestEverySectionHasATest(t *testing.T) {
-	for _, page := range []string{security, theft, recovery, certificatesDoc, proceduresDoc, tasksPage} {
+	for _, page := range []string{security, theft, recovery, backupsDoc, certificatesDoc, proceduresDoc, tasksPage} {
 		sections, err := ReadPage(page)
 		if err != nil {
 			t.Fatal(err)

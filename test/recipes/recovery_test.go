@@ -35,8 +35,9 @@ func backUpAndRestore(r *reader) {
 	if files := r.run(Search(r.token, "fleet.backup")); files != "" {
 		r.t.Error("a Secret is readable in the backup")
 	}
-	r.contains(r.run(r.printedIn(recovery, "Backup file format", "age -d")), base64.StdEncoding.EncodeToString([]byte(r.token)))
-	restore, diff := r.printedIn(recovery, "Restore a backup", "--identity"), r.printedIn(recovery, "Restore a backup", "picket diff")
+	r.contains(r.run(r.printedIn(backupsDoc, "Read the Secrets of a backup", "age -d")), base64.StdEncoding.EncodeToString([]byte(r.token)))
+	restore := r.printedIn(recovery, "Restore a backup", "--identity")
+	diff := r.printedIn(backupsDoc, "Compare an object with a backup", "picket diff")
 	r.run(remove)
 	r.run(restore)
 	r.webRuns()
@@ -97,6 +98,10 @@ func allHostsLost(r *reader) {
 	})
 	r.waitUntilDoors(false, old)
 	r.isRefused("admin.kubeconfig")
+
+	// Ansible also creates a fleet with offline certificates, so its users run the same commands.
+	r.run(r.printedIn(recovery, "Rebuild with Ansible", "picket finish-upgrade"))
+	r.run(r.printedIn(recovery, "Rebuild with Ansible", "picket restore"))
 }
 
 func lostAuthority(r *reader) {
