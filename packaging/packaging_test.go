@@ -167,10 +167,10 @@ func checkNewHost(t *testing.T, host labtest.Container, output string) {
 	}
 }
 
-// documented returns the commands of docs/install.md from the line that begins with first.
+// documented returns the commands of docs/design/installation.md from the line that begins with first.
 func documented(t *testing.T, first string) string {
 	t.Helper()
-	block, err := recipes.Block("../docs/install.md", first)
+	block, err := recipes.Block("../docs/design/installation.md", first)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -58,7 +58,7 @@ func (r repositories) fail(script, message string) {
 	}
 }
 
-// configure writes the block of docs/install.md that begins with first to a file.
+// configure writes the block of docs/design/installation.md that begins with first to a file.
 func (r repositories) configure(file, first string) {
 	r.t.Helper()
 	text := strings.NewReplacer("URL", r.url, "/etc/picket.asc", r.dir+"/www/picket.asc").Replace(documented(r.t, first))
