@@ -200,7 +200,7 @@ func (f *fleet) installCollection() {
 	f.t.Helper()
 	f.shell("git config --global safe.directory '*'")
 	f.shell("dpkg-deb --extract picket/dist/picket_*_" + goruntime.GOARCH + ".deb package")
-	f.shell(strings.Replace(printed(f.t, "ansible-galaxy collection install /usr")[0], "/usr", "package/usr", 1))
+	f.shell(strings.Replace(printedOn(f.t, designPage, "ansible-galaxy collection install /usr")[0], "/usr", "package/usr", 1))
 }
 
 // checkCollection checks the archive, the installation from Git, and the pages of ansible-doc.
@@ -208,17 +208,26 @@ func (f *fleet) checkCollection() {
 	f.t.Helper()
 	f.shell("ansible-galaxy collection verify --offline picketd.picket && cmp package/usr/share/picket/ansible-* picket/dist/picketd-picket-*")
 	const fromGit = "export ANSIBLE_COLLECTIONS_PATH=$PWD/from-git; "
-	f.shell(fromGit + strings.Replace(printed(f.t, "ansible-galaxy collection install git+")[0], "URL", "file://$(realpath picket)", 1))
+	f.shell(fromGit + strings.Replace(printedOn(f.t, designPage, "ansible-galaxy collection install git+")[0], "URL", "file://$(realpath picket)", 1))
 	f.shell(fromGit + "ansible-doc -t role picketd.picket.picket | grep picket_manifests")
 	pages := f.shell("ansible-doc $(ls picket/deploy/ansible/plugins/modules | sed -n 's/\\(.*\\)[.]py$/picketd.picket.\\1/p')")
 	f.matchOutput(pages, "prune_follows", "ignore_reasons")
 	f.refuseOutput(pages, "WARNING")
 }
 
+// designPage has the less common procedures.
+const designPage = "../../docs/design/ansible.md"
+
 // printed returns the lines of a block of docs/ansible.md, from the one that begins with first.
 func printed(t *testing.T, first string) []string {
 	t.Helper()
-	block, err := recipes.Block("../../docs/ansible.md", first)
+	return printedOn(t, "../../docs/ansible.md", first)
+}
+
+// printedOn is printed for any page.
+func printedOn(t *testing.T, page, first string) []string {
+	t.Helper()
+	block, err := recipes.Block(page, first)
 	if err != nil {
 		t.Fatal(err)
 	}

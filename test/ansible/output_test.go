@@ -151,7 +151,7 @@ func (f *fleet) checkFirstDeployments(kind string) {
 }
 
 func (f *fleet) checkOwnPlaybook() {
-	f.write("own.yml", strings.Join(printed(f.t, "- name: Deploy the daemons"), "\n"))
+	f.write("own.yml", strings.Join(printedOn(f.t, designPage, "- name: Deploy the daemons"), "\n"))
 	f.expectOutput("own-playbook", f.shell("ansible-playbook -i inventory.yml own.yml"), "will protect the fleet")
 }
 

@@ -153,7 +153,7 @@ func TestVariablesWithBadValues(t *testing.T) {
 func TestVariablesAreDocumented(t *testing.T) {
 	const role = "../../deploy/ansible/roles/picket/"
 	specification := labtest.Exec(t, "cat", role+"meta/argument_specs.yml")
-	used := labtest.Exec(t, "cat", role+"defaults/main.yml") + "\n" + labtest.Exec(t, "cat", "../../docs/ansible.md")
+	used := labtest.Exec(t, "cat", role+"defaults/main.yml") + "\n" + labtest.Exec(t, "cat", "../../docs/ansible.md", designPage)
 	for _, match := range regexp.MustCompile("(?m)(?:^|`|-e |^ +)(picket_[a-z_]*[a-z])[:=`]").FindAllStringSubmatch(used, -1) {
 		if !strings.Contains(specification, "\n      "+match[1]+":\n") {
 			t.Errorf("argument_specs.yml lacks %s", match[1])
