@@ -76,6 +76,7 @@ func TestRepositoryWithApt(t *testing.T) {
 	r.run("apt-get update && apt-get download picket && cmp picket_*.deb www/picket_*_$(dpkg --print-architecture).deb")
 	for _, file := range []string{
 		"doc/picket/README.md", "doc/picket/docs/alerts.md", "doc/picket/configs/examples/hello.yaml", "picket/examples/hello.yaml",
+		"picket/examples/overrides/greeter.yaml",
 		"picket/examples/host/logs-otlp.yaml", "picket/ansible-collection.tar.gz",
 		"picket/picket-rules.yml", "picket/grafana-dashboard.json",
 	} {
