@@ -23,7 +23,8 @@ import (
 // projectDir is the directory of a host from which both systems get the files of a case.
 const projectDir = "/var/tmp/project"
 
-// listedForDocker matches the differences on docs/reference/docker.md, in the form "subject: picket's value | Docker's value".
+// listedForDocker matches the differences on docs/reference/docker.md and docs/design/compose.md, in the form
+// "subject: picket's value | Docker's value".
 var listedForDocker = regexp.MustCompile(`^(` + strings.Join([]string{
 	`cgroup cpu/cpu.shares: \[102 \] \| \[1024 \]`, // deploy.resources.reservations.cpus
 	`cgroup memory/memory.memsw.limit_in_bytes: \[50331648 \] \| \[100663296 \]`,

@@ -42,7 +42,7 @@ const (
 
 	// Appears as: pod status, Normal event on the pod, reason of a failed Job
 	// Cause: A Job, or a pod without a DaemonSet, ran longer than its `activeDeadlineSeconds`.
-	// Fix: Create it again with a later [deadline](pods.md#deadlines).
+	// Fix: Create it again with a later [deadline](../design/pods.md#deadlines).
 	DeadlineExceeded = "DeadlineExceeded"
 
 	// Appears as: Warning event on the pod
