@@ -24,6 +24,11 @@ import (
 	"github.com/picketd/picket/test/recipes"
 )
 
+const (
+	memoryLimitMiB = 300 // of the recipe
+	otlpPrograms   = "otelcol-contrib|journalctl"
+)
+
 // gateway stands before the backend. It decodes each request with Google's protobuf library, which refuses text that is not UTF-8.
 type gateway struct {
 	backend *httputil.ReverseProxy // answers 502 while the backend is down
@@ -35,6 +40,13 @@ type rule func(request []byte) int
 
 func always(status int) rule {
 	return func([]byte) int { return status }
+}
+
+func answerAfter(delay time.Duration) rule {
+	return func([]byte) int {
+		time.Sleep(delay)
+		return 0
+	}
 }
 
 func (g *gateway) refuse(r rule) { g.rule.Store(&r) }
@@ -102,15 +114,39 @@ func TestOTLPShipperLosesNothing(t *testing.T) {
 			const size = "200000000"
 			s.host.Run("truncate --size=0 " + logFile + " && " + s.numbered(100) + " | dd of=" + logFile + " oflag=seek_bytes seek=" + size)
 		}},
-		{"a file has a line of 100 MB", func(s *scene) {
-			s.host.Run(`head --bytes=100000000 /dev/zero | tr '\0' x >blob && echo >>blob && ` + s.numbered(100) + " >>blob && mv blob /var/log/blob.log")
-		}},
+		{"a file has a line of 100 MB", (*scene).logLongLine},
 	}
 	onHost(t, func(f *fleet) {
 		s, _ := otlpScene(f)
-		s.playWithin(300, "otelcol-contrib|journalctl", slices.Concat(lossless, ofFiles))
+		s.playWithin(memoryLimitMiB, otlpPrograms, slices.Concat(lossless, ofFiles))
 		s.play([]situation{replacements})
 	})
+}
+
+// The shipper holds a batch in memory until the backend has answered. Batches of long lines must stay within the recipe's memory limit.
+func TestOTLPShipperWithLongLinesAndABadBackend(t *testing.T) {
+	onHost(t, func(f *fleet) {
+		s, g := otlpScene(f)
+		logDuring := func(trouble rule) func(*scene) {
+			return func(s *scene) {
+				g.refuse(trouble)
+				s.logLongLine()
+				time.Sleep(15 * time.Second)
+				g.accept()
+			}
+		}
+		s.playWithin(memoryLimitMiB, otlpPrograms, []situation{
+			{"the backend is slow", logDuring(answerAfter(4 * time.Second))},
+			{"the backend is down", logDuring(always(http.StatusBadGateway))},
+			{"the backend refuses the password", logDuring(always(http.StatusUnauthorized))},
+		})
+	})
+}
+
+// logLongLine creates a new file, which has a line of 100 MB before its numbered lines.
+func (s *scene) logLongLine() {
+	s.host.Run("{ head --bytes=75000000 /dev/urandom | base64 --wrap=0 && echo; } >blob")
+	s.host.Run(s.numbered(100) + " >>blob && mv blob /var/log/blob.log")
 }
 
 func TestOTLPShipperAlerts(t *testing.T) {

@@ -19,7 +19,8 @@ data:
         compression: none
         timeout: 0s # the backend's timeout applies
         retry_on_failure: {max_elapsed_time: 0s} # no limit
-        sending_queue: {storage: file_storage, sizer: items, queue_size: 100000, block_on_overflow: true}
+        # Each consumer holds several copies of a batch, which can have 13 MB. More consumers need a higher memory limit.
+        sending_queue: {storage: file_storage, sizer: items, queue_size: 100000, num_consumers: 2, block_on_overflow: true}
       # This queue splits refused batches into single records. While it is full, the batches wait in the first queue.
       otlp_http/refused:
         endpoint: http://127.0.0.1:14319
