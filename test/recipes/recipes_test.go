@@ -41,8 +41,10 @@ var recipes = []recipe{
 		{theft, "A kubeconfig is stolen"}, {security, "Security model"}, {security, "Report a vulnerability"}, {security, "Who is trusted"},
 	}, stolenKubeconfig},
 	{[]place{
-		{recovery, "Take a backup"}, {recovery, "Restore a backup"},
-		{backupsDoc, "Compare an object with a backup"}, {backupsDoc, "Read the Secrets of a backup"},
+		{recovery, "Take a backup"},
+		{recovery, "Restore a backup"},
+		{backupsDoc, "Compare an object with a backup"},
+		{backupsDoc, "Read the Secrets of a backup"},
 	}, backUpAndRestore},
 	{[]place{{certificatesDoc, "Issue a new host certificate"}, {recovery, "A host is permanently lost"}}, lostHost},
 	{[]place{{hostsDoc, "Remove a host"}}, removeHost},
