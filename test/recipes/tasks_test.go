@@ -49,7 +49,7 @@ func commonTasks(r *reader) {
 	r.run("picket delete ds/db-agent")
 	r.useRegistry()
 
-	original := r.run("picket get secret login -o yaml | grep -v 'resourceVersion\\|uid\\|creationTimestamp'")
+	original := r.run(r.task(changePassword, "get secret login") + " | grep -v 'resourceVersion\\|uid\\|creationTimestamp'")
 	r.run(`picket patch ds/web --type=json -p '[{"op":"remove","path":"/spec/template/spec/nodeSelector"}]'`)
 	r.runsOn("web", "host-01 host-02 host-07")
 	r.contains(r.run(r.task(changePassword, "get secrets")), "login")
