@@ -131,7 +131,7 @@ func TestOTLPShipperWithLongLinesAndABadBackend(t *testing.T) {
 			return func(s *scene) {
 				g.refuse(trouble)
 				s.logLongLine()
-				time.Sleep(15 * time.Second)
+				time.Sleep(15 * time.Second) // the length of the trouble, in which the real collector fills its consumers
 				g.accept()
 			}
 		}
