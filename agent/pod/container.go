@@ -66,8 +66,11 @@ func (x *executor) prepareContainer(ctx context.Context, r resolver, a action) (
 	}
 	if dockerlike.AppliesTo(x.pod, a.container.Name) {
 		c.Init = dockerlike.HasInit(x.pod)
-		x.keepFiles(&c, a)
+		if a.kind != actionTry {
+			c.Layers = x.layers
+		}
 	}
+	c.KeptVolumes = x.keptVolumes(a.container.Name)
 	c.Mounts, err = x.containerMounts(ctx, r, a, c.Env)
 	return c, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/picketd/picket/internal/manifest"
 	"github.com/picketd/picket/internal/protocol/wellknown"
 	"github.com/picketd/picket/internal/spec/dockerlike"
+	"github.com/picketd/picket/internal/sys/file"
 	"github.com/picketd/picket/runtime"
 )
 
@@ -69,22 +70,24 @@ func addOwnShm(pod *corev1.Pod, mounts []runtime.Mount) []runtime.Mount {
 	return append(mounts, dockerShm)
 }
 
-// keepFiles lets the files of a container outlast it: those in the image's volumes for ever, and the others until its pod is replaced.
-func (x *executor) keepFiles(c *runtime.ContainerConfig, a action) {
-	name := a.container.Name
-	if a.kind != actionTry {
-		c.Layers = x.layers
-	}
-
+// keptVolumes returns where the volumes of a container's image outlast it, or nil if they end with it. A DaemonSet that has such data on
+// this host continues with it without Docker's defaults too, because a rollback can restore a revision that lacks them.
+func (x *executor) keptVolumes(container string) *runtime.KeptVolumes {
+	isLikeDocker := dockerlike.AppliesTo(x.pod, container)
 	owner := metav1.GetControllerOfNoCopy(x.pod)
 	if owner == nil || owner.Kind != manifest.KindDaemonSet {
-		c.KeptVolumes = &runtime.KeptVolumes{Dir: filepath.Join(x.dir, "image-volumes", name)}
-		return
+		if !isLikeDocker {
+			return nil
+		}
+		return &runtime.KeptVolumes{Dir: filepath.Join(x.dir, "image-volumes", container)}
 	}
-	c.KeptVolumes = &runtime.KeptVolumes{
-		Dir:         filepath.Join(x.cfg.ImageVolumesDir, x.pod.Namespace, owner.Name, name),
-		Predecessor: map[string]string{wellknown.LabelPodNamespace: x.pod.Namespace, LabelDaemonSet: owner.Name, wellknown.LabelContainer: name},
+
+	dir := filepath.Join(x.cfg.ImageVolumesDir, x.pod.Namespace, owner.Name, container)
+	if !isLikeDocker && !file.Exists(dir) {
+		return nil
 	}
+	predecessor := map[string]string{wellknown.LabelPodNamespace: x.pod.Namespace, LabelDaemonSet: owner.Name, wellknown.LabelContainer: container}
+	return &runtime.KeptVolumes{Dir: dir, Predecessor: predecessor}
 }
 
 // removeLayers removes the files that the pod's containers have written outside their volumes.

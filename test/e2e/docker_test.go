@@ -131,6 +131,15 @@ func TestRealDockerDefaults(t *testing.T) {
 	converted := f.Run(door, "", "create", "daemonset", "--from-compose="+s.project, "--dry-run=client", "-o", "yaml")
 	f.Run(door, strings.Replace(converted, "picket.io/runs-like: Docker", "release: earlier", 1), "apply", "--wait", "-f", "-")
 	s.expectEachLineOnce("with the defaults of Kubernetes")
+
+	s.push("0", "5515")
+	if _, err := s.apply(); err == nil || !strings.Contains(err.Error(), "--no-healthcheck") {
+		t.Fatalf("an unhealthy first deployment returns %v", err)
+	}
+	s.await(canary, "1", 1)
+	s.expectEachLineOnce("after a rollback to the defaults of Kubernetes")
+
+	s.push("1", "5514")
 	_, err := s.apply()
 	f.Must(err)
 	s.await(canary, "1", 1)
