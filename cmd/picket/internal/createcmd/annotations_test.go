@@ -129,3 +129,21 @@ func TestPrometheusLabelsStayInTheirPlace(t *testing.T) {
 		t.Errorf("%v\nlabels: %v\nannotations: %v", err, got.Labels, got.Annotations)
 	}
 }
+
+// A password is in the Secret, from which an override cannot remove it.
+func TestAnOverrideThatRemovesAPasswordIsRefused(t *testing.T) {
+	for env, isRefused := range map[string]bool{
+		"[{name: API_TOKEN, $$patch: delete}]": true,
+		"null":                                 true,
+		"[{name: API_TOKEN, value: ''}]":       false,
+		"[{name: LEVEL, $$patch: delete}]":     false,
+	} {
+		override := "[{nodes: role=db, spec: {containers: [{name: a, env: " + env + "}]}}]"
+		_, _, err := convertService(t, "environment: {API_TOKEN: t0ken, LEVEL: info}\n    annotations: {picket.io/overrides: \""+override+"\"}")
+
+		namesTheFix := err != nil && strings.Contains(err.Error(), `write {name: API_TOKEN, value: ""}`)
+		if namesTheFix != isRefused || (err != nil) != isRefused {
+			t.Errorf("env: %s: %v", env, err)
+		}
+	}
+}
