@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"slices"
 	"sync"
 	"time"
 )
@@ -73,7 +72,7 @@ func (m *Membership) hasOthers() bool {
 	m.joins.mu.Lock()
 	seeds := len(m.joins.seeds)
 	m.joins.mu.Unlock()
-	return seeds > 0 || slices.ContainsFunc(m.roster.All(), func(s Standing) bool { return s.Node != m.config.Node && s.State < RosterLeft })
+	return seeds > 0 || m.roster.hasOtherHosts(m.config.Node)
 }
 
 // addressableHosts returns the other hosts of the fleet whose address is known, alive or not.

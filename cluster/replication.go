@@ -46,7 +46,7 @@ type ReplicationConfig struct {
 	Membership *Membership
 	Peers      *Peers
 	Log        *slog.Logger
-	NoSeeds    bool // no other host is configured, so InitialSync holds while the roster has no other host
+	NoSeeds    bool // no other host is configured, so InitialSync holds while the fleet has no other host
 }
 
 // Replication sends objects and statuses to other hosts. The pusher sends each change to a few neighbours, which forward it. Lost changes
@@ -85,7 +85,10 @@ func StartReplication(config ReplicationConfig) *Replication {
 		replicationEnv: env, scheduler: r.scheduler, pusher: r.pusher, fetchElements: r.fetchElements,
 		wanted: map[string]*wantedContent{}, added: make(chan struct{}, 1), arrived: make(chan struct{}),
 	}
-	r.catchUp = &CatchUp{replicationEnv: env, contact: &config.Membership.contact, contents: r.contents, compare: r.compareWith, synced: make(chan struct{})}
+	r.catchUp = &CatchUp{
+		replicationEnv: env, contact: &config.Membership.contact, contents: r.contents, compare: r.compareWith, synced: make(chan struct{}),
+		hasMetOthers: len(env.roster.All()) > 1,
+	}
 	r.monitor.links.r, r.monitor.joins.r, r.monitor.objects.r = r, r, r
 	r.monitor.links.nextCheck = time.Now().Add(linkCheckInterval/4 + rand.N(linkCheckInterval/2))
 	r.sets[setObjects], r.sets[setStatuses] = objectReplica{config.Store}, statusReplica{config.Statuses}

@@ -50,13 +50,15 @@ const (
 //   - Re-signing objects and creating the hash key check UpToDate as well. They write a new generation, which could overwrite a version that
 //     this host has missed.
 //
-// No guarantee is a consensus: one other host is enough, and every wait is bounded, so that an isolated host keeps working. A host without
-// seeds that has never met another host has all guarantees, and so does a nil CatchUp, which stands for a host that has not joined yet.
+// No guarantee is a consensus: one other host is enough, and every wait is bounded, so that an isolated host keeps working. The only host of
+// a fleet has nothing to catch up with, and neither has a nil CatchUp, which stands for a host that has not joined yet.
 type CatchUp struct {
 	*replicationEnv
 	contact  *contactTracker
 	contents *contentFetcher
 	compare  func(ctx context.Context, node string) (differed bool, gained int, err error)
+
+	hasMetOthers bool // the stored roster had other hosts at the start, including those that have left
 
 	synced   chan struct{} // closed by the first successful scheduled comparison
 	syncOnce sync.Once
@@ -149,8 +151,11 @@ func (c *CatchUp) timeout() time.Duration {
 
 func (c *CatchUp) markSynced() { c.syncOnce.Do(func() { close(c.synced) }) }
 
-// isStandalone reports whether there is no host to sync with.
-func (c *CatchUp) isStandalone() bool { return c.config.NoSeeds && len(c.roster.All()) <= 1 }
+// isStandalone reports whether there is no host to sync with. A new host with seeds cannot know that before it has met them.
+func (c *CatchUp) isStandalone() bool {
+	knowsFleet := c.config.NoSeeds || c.hasMetOthers
+	return knowsFleet && !c.roster.hasOtherHosts(c.config.Node)
+}
 
 func (c *CatchUp) isUpToDate() bool {
 	if time.Since(c.contact.lastContact()) > c.contact.maxSilence() {

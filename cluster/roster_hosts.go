@@ -120,6 +120,18 @@ func (r *Roster) inFleet(node string) bool {
 	return h != nil && h.standing.State < RosterLeft
 }
 
+// hasOtherHosts reports whether any host but self is a member or reaped.
+func (r *Roster) hasOtherHosts(self string) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	for _, h := range r.sorted {
+		if h.standing.Node != self && h.standing.State < RosterLeft {
+			return true
+		}
+	}
+	return false
+}
+
 // All returns the state of every host, sorted by name.
 func (r *Roster) All() []Standing {
 	r.mu.RLock()

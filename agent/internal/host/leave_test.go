@@ -76,3 +76,23 @@ func TestLeaveWaitsForTheGracePeriod(t *testing.T) {
 		}
 	})
 }
+
+// The last host of a fleet has nobody to catch up with.
+func TestTheLastHostDeploysAfterARestart(t *testing.T) {
+	for name, last := range map[string]int{"without seeds": 0, "with a seed that has left": 1} {
+		t.Run(name, func(t *testing.T) {
+			agenttest.WithFleet(t, 2, func(_ *testing.T, f *agenttest.Fleet) {
+				h := f.Hosts[last]
+				h.Apply(agenttest.DefaultsOf(agenttest.ProtectOn))
+				f.Hosts[1-last].Leave()
+				h.After(time.Minute)
+				h.Kill()
+				h.Boot()
+				h.After(time.Minute)
+
+				h.Apply(agenttest.WebOf("busybox:1", ""))
+				f.Within(time.Minute, "the daemon runs", func() bool { return h.Runs("busybox:1") })
+			})
+		})
+	}
+}
