@@ -72,6 +72,7 @@ func TestHabitsOfATeam(t *testing.T) {
 	f.checkTemplates()
 	f.checkDoorsThatDiffer()
 	f.checkLabelsAndTaints()
+	f.checkRenamedLabel()
 	f.checkNotes()
 }
 
@@ -172,6 +173,19 @@ func (f *fleet) checkLabelsAndTaints() {
 	if agents() != before {
 		f.t.Error("a change of labels and taints has restarted picketd")
 	}
+}
+
+// checkRenamedLabel renames the label of checkLabelsAndTaints, together with the selector of its daemon.
+func (f *fleet) checkRenamedLabel() {
+	before := f.containers()
+	f.shell("sed -i s/edge:/border:/ repo/edge.yaml host_vars/host-03.lan")
+	f.failSite("default/edge would stop at once on .*host-03.*Use two runs")
+	if f.containers() != before {
+		f.t.Error("a refused run has changed containers")
+	}
+
+	f.shell(`sed -i 's/{border:/{edge: "true", border:/' host_vars/host-03.lan`)
+	f.matchOutput(f.play("site", noSettling), "default/edge will restart on 1 host")
 }
 
 func (f *fleet) checkNotes() {

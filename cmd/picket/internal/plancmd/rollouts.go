@@ -45,6 +45,7 @@ func (p *planner) addRollouts() {
 			p.steps = append(p.steps, step{Object: ref.String(), Action: actionUnprotect, Warning: true, Message: "will no longer be protected"})
 		}
 		p.addStop(was, ds)
+		p.addInterruption(was, ds)
 		started := p.addNewHosts(was, ds)
 		p.addUpdate(was, ds, started)
 	}
@@ -106,6 +107,25 @@ func (p *planner) addStop(was, ds *appsv1.DaemonSet) {
 	if len(lost) > 0 {
 		p.steps = append(p.steps, step{
 			Object: manifest.RefOf(ds).String(), Action: actionStop, Warning: true, Hosts: lost, Message: "will stop on " + daemonset.Named(lost),
+		})
+	}
+}
+
+// addInterruption adds the hosts that lose their pods, and then get them back. Their labels and taints change before the manifests, and
+// have no canary.
+func (p *planner) addInterruption(was, ds *appsv1.DaemonSet) {
+	running := sets.New(p.hostsWithPods(was)...)
+	var interrupted []string
+	for _, node := range p.nextNodes {
+		isLostMeanwhile := running.Has(node.Name) && !daemonset.Place(was, node).ShouldContinue
+		if isLostMeanwhile && daemonset.Place(ds, node).ShouldRun {
+			interrupted = append(interrupted, node.Name)
+		}
+	}
+	if len(interrupted) > 0 {
+		p.steps = append(p.steps, step{
+			Object: manifest.RefOf(ds).String(), Action: actionInterrupt, Warning: true, Hosts: interrupted,
+			Message: "would stop at once on " + daemonset.Named(interrupted) + ", because labels and taints change before the manifests",
 		})
 	}
 }
