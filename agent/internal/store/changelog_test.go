@@ -15,6 +15,7 @@ import (
 
 	"github.com/picketd/picket/agent/internal/agenttest"
 	"github.com/picketd/picket/agent/internal/model/objects"
+	"github.com/picketd/picket/internal/manifest/backup"
 	"github.com/picketd/picket/internal/pki"
 	"github.com/picketd/picket/internal/protocol/history"
 	"github.com/picketd/picket/internal/protocol/reasons"
@@ -210,5 +211,19 @@ func TestHistoryOfAThousandChanges(t *testing.T) {
 				t.Errorf("%s stores %d records", h.Config.Node.Name, stored)
 			}
 		}
+	})
+}
+
+// A restore writes the objects of several files in one transaction.
+func TestHistoryHasTheFileOfARestoredDaemonSet(t *testing.T) {
+	var saved backup.File
+	agenttest.WithFleet(t, 1, func(_ *testing.T, f *agenttest.Fleet) {
+		f.Hosts[0].File("other.yaml", agenttest.Settings("1"))
+		f.Hosts[0].File("web.yaml", agenttest.WebOf("busybox:1", ""))
+		saved = f.Hosts[0].Backup()
+	})
+	agenttest.WithFleet(t, 1, func(_ *testing.T, f *agenttest.Fleet) {
+		f.Hosts[0].Restore(saved.Objects, backup.Options{})
+		expectHistory(f, "1 web.yaml Complete [created with image busybox:1]")
 	})
 }

@@ -71,9 +71,13 @@ func (m *Manager) recordsOf(w cluster.Write, all []cluster.Write) []history.Reco
 		return nil
 	}
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	// A DaemonSet that follows its ConfigMap or the defaults keeps its author. The first write is what the user has asked for.
-	r := m.newRecord(name, w, all[0].Author)
-	if err := m.describeWrite(&r, m.Specs.Entries[name], w); err != nil {
+	existing, author := m.Specs.Entries[name], w.Author
+	if isDaemonSet(existing) {
+		// A DaemonSet that follows its ConfigMap or the defaults keeps its author. The first write is what the user has asked for.
+		author = all[0].Author
+	}
+	r := m.newRecord(name, w, author)
+	if err := m.describeWrite(&r, existing, w); err != nil {
 		m.Log.Error("cannot add a change to the history", "object", w.Key, "error", err)
 	}
 	if len(r.Changed) == 0 {
