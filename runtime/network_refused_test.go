@@ -32,17 +32,20 @@ func TestRulesThatRefusePods(t *testing.T) {
 	for _, c := range []struct{ rules, told string }{
 		{"nft 'add table inet filter; add chain inet filter forward { type filter hook forward priority 0; policy drop; }'", "chain forward of table inet filter blocks"},
 		{"nft 'add table inet last; add chain inet last end { type filter hook forward priority 99; }; add rule inet last end reject'", "chain end of table inet last blocks"},
-		{"iptables -I FORWARD -j REJECT", "chain FORWARD of table ip filter blocks"},
+		{"iptables -I FORWARD -j REJECT; iptables -I FORWARD -p tcp --dport 81 -j REJECT", "chain FORWARD of table ip filter blocks"},
 		{"nft 'add table ip6 filter; add chain ip6 filter forward { type filter hook forward priority 0; policy drop; }'", ""}, // pods have none of these addresses
 	} {
 		run(t, "sh", "-c", c.rules)
 		h.awaitRefusal(c.told)
 		if c.told != "" {
-			run(t, "sh", "-c", regexp.MustCompile(`nft '.*'`).FindString(h.NetworkRefused()))
+			run(t, "sh", "-c", regexp.MustCompile(`: run (.*), and add`).FindStringSubmatch(h.NetworkRefused())[1])
 		}
 		h.awaitRefusal("")
 		in(t, h.path(p.UID, "net"), func() error { return expect("192.0.2.2:80", "world") })
 		in(t, world, func() error { return expect("192.0.2.1:8080", "pod") })
+	}
+	if rules := run(t, "iptables", "-S", "FORWARD"); !regexp.MustCompile(`^-P .*\n-A .* --dport 81 `).MatchString(rules) {
+		t.Errorf("the host's earlier rule must still apply to pods:\n%s", rules)
 	}
 	run(t, "nft", "add rule inet filter forward reject") // a refusal is heard sooner than silence
 	in(t, world, func() error { return silent(address + ":80") })

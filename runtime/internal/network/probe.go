@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -210,34 +209,4 @@ func (c Config) checkSysctls(pods netip.Prefix) error {
 		}
 	}
 	return nil
-}
-
-// refusalFor returns the refusal for a verdict, with the command that lets pods through.
-func (c Config) refusalFor(v verdict, packets string, pods netip.Prefix) error {
-	switch v.table {
-	case "":
-		legacy := iptablesFor(pods.Addr().AsSlice()) + "-legacy"
-		return refusal{fmt.Errorf("the host drops %s, but not in nftables: find the rule with %s -v -L FORWARD, and insert rules before it that "+
-			"accept packets from %s and their replies; if there is no such rule, check ip rule and rp_filter", packets, legacy, c.Bridge)}
-	case firewalldTable:
-		return refusal{fmt.Errorf("firewalld blocks %s (chain %s): allow forwarding in the zone of the pod bridge, or run firewall-cmd --zone=trusted "+
-			"--change-interface=%s",
-			packets, v.chain, c.Bridge)}
-	}
-	// ufw cannot read a chain that nft has changed, and then reports that it is inactive.
-	if strings.HasPrefix(v.chain, "ufw") {
-		return refusal{fmt.Errorf("ufw blocks %s (chain %s): run ufw route prepend allow in on %s; to open a hostPort, also run "+
-			"ufw route prepend allow out on %[3]s to any port CONTAINER_PORT", packets, v.chain, c.Bridge)}
-	}
-
-	var rules []string
-	for _, rule := range []string{"iifname %s accept", "oifname %s ct state established,related accept", "oifname %s ct status dnat accept"} {
-		rules = append(rules, "insert rule "+v.table+" "+v.chain+" "+fmt.Sprintf(rule, c.Bridge))
-	}
-	for _, subnet := range inFamily(iptablesFor(pods.Addr().AsSlice()), c.ranges().Host) {
-		family := strings.TrimSuffix(iptablesFor(subnet.Addr().AsSlice()), "tables")
-		rules = append(rules, fmt.Sprintf("insert rule %s %s oifname %s %s daddr %s accept", v.table, v.chain, c.Bridge, family, subnet))
-	}
-	return refusal{fmt.Errorf("nftables: chain %s of table %s blocks %s: run nft '%s', and add these rules to the file that the table is loaded from",
-		v.chain, v.table, packets, strings.Join(rules, "; "))}
 }

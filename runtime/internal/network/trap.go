@@ -31,6 +31,7 @@ type verdict struct {
 	passed       bool
 	interfaceOut attributes // index of the interface through which it would have left
 	table, chain string     // that dropped it
+	rule         attributes // the handle of the rule that dropped it; nil for the chain's policy
 }
 
 func openTrap(flow tuple) (_ *trap, err error) {
@@ -118,6 +119,7 @@ func (t *trap) waitForVerdict(within time.Duration) (verdict, error) {
 			}
 			if event.get(unix.NFTA_TRACE_VERDICT).get(unix.NFTA_VERDICT_CODE).equalsUint32(verdictDrop) || event.get(unix.NFTA_TRACE_POLICY).equalsUint32(verdictDrop) {
 				v.passed, v.table, v.chain = table == probeName, tableFamilies[m.Data[0]]+" "+table, event.get(unix.NFTA_TRACE_CHAIN).asString()
+				v.rule = event.get(unix.NFTA_TRACE_RULE_HANDLE)
 				return v, nil
 			}
 		}
