@@ -383,7 +383,7 @@ func (c Config) podConfig(env *core.Env) *pod.Config {
 	return &pod.Config{
 		Runtime: env.Runtime, Objects: core.PodConfigReader{ConfigReader: core.ConfigReader{Cache: env.Cache}, Store: env.Store},
 		Host: func() pod.Host { return host }, Dir: c.data().PodsDir(), SeccompDir: c.data().seccompDir(),
-		ImageVolumesDir: c.data().imageVolumesDir(),
+		ImageVolumesDir: c.data().ImageVolumesDir(),
 		PodLogs:         c.Runtime.PodLogs, ContainerLogs: c.Runtime.ContainerLogs, Log: env.Log, Checks: pod.NewChecks(),
 		API:              podAPI,
 		FlushLog:         env.Runtime.FlushLog,

@@ -258,7 +258,7 @@ func (c Config) data() DataDir { return DataDir(c.DataDir) }
 func (d DataDir) join(name string) string  { return filepath.Join(string(d), name) }
 func (d DataDir) StatePath() string        { return d.join("state.db") }
 func (d DataDir) PodsDir() string          { return d.join("pods") }               // pod records, and the workers' directories
-func (d DataDir) imageVolumesDir() string  { return d.join("image-volumes") }      // the data of daemons, which picket never removes
+func (d DataDir) ImageVolumesDir() string  { return d.join("image-volumes") }      // the data of daemons, which picket never removes
 func (d DataDir) seccompDir() string       { return d.join("seccomp") }            // the administrator's seccomp profiles
 func (d DataDir) expiringLogsFile() string { return d.join("expiring-logs.json") } // lists the logs that are kept only for log shippers
 func (d DataDir) exitsDir() string         { return d.join("exits") }              // see package exitlog

@@ -50,6 +50,7 @@ Stop picketd first. To run the pods' preStop hooks and remove this host from its
 		}
 		config := l.config
 		fmt.Fprintf(p.stdout, "This stops all pods on %s and removes their images, network and logs, %s, and %s with its Secrets.\n", config.Node.Name, config.RunDir, config.DataDir)
+		fmt.Fprintf(p.stdout, "The data of your daemons stays, also that in %s.\n", agent.DataDir(config.DataDir).ImageVolumesDir())
 		if !yes && !confirmUninstall(c, p) {
 			return errors.New("nothing was removed: answer yes, or add --yes")
 		}

@@ -31,6 +31,7 @@ func TestUninstall(t *testing.T) {
 		{name: "another answer", config: good, stdin: "no\n", code: 1, says: "nothing was removed"},
 		{name: "the answer", config: good, stdin: "yes\n", removes: true, says: "picket delete node host-01"},
 		{name: "not asked", config: good, args: []string{"--yes"}, removes: true, says: "/data/picket with its Secrets"},
+		{name: "what stays", config: good, args: []string{"--yes"}, removes: true, says: "also that in /data/picket/image-volumes"},
 		{name: "containerd's Secrets", config: good, args: []string{"--yes"}, removes: true, says: "unused pages of containerd's meta.db"},
 		{name: "a file's Secrets", config: good + "manifests: " + manifests, args: []string{"--yes"}, removes: true, says: "Secrets remain in " + secret},
 		{name: "picketd runs", config: good, args: []string{"--yes"}, fails: agent.ErrInUse, removes: true, code: 1, says: "systemctl disable --now picketd"},
