@@ -178,10 +178,10 @@ func printFormats(f *fleetlevel.Status, out io.Writer) {
 	switch {
 	case f.Hold != nil: // it is among the problems
 	case f.Next > f.Level && f.RaisedAt != nil:
-		fmt.Fprintf(out, "Upgrade pending: new features turn on at %s. Until then you can still downgrade. To finish now, run: picket finish-upgrade\n",
-			f.RaisedAt.UTC().Format(time.RFC3339))
+		fmt.Fprintf(out, "Upgrade pending: new features turn on at %s. Until then you can still downgrade by one release. "+
+			"To finish now, run: picket finish-upgrade\n", f.RaisedAt.UTC().Format(time.RFC3339))
 	case f.Level < f.Newest && len(f.HeldBackBy) == 0:
-		fmt.Fprintln(out, "Upgrade pending: new features are off, and you can still downgrade. To turn them on, run: picket finish-upgrade")
+		fmt.Fprintln(out, "Upgrade pending: new features are off, and you can still downgrade by one release. To turn them on, run: picket finish-upgrade")
 	case f.Level < f.Newest && len(f.Outdated()) == 0:
 		fmt.Fprintf(out, "Upgrade pending: new features are off, and picketd on %s has not reported its release yet.\n", daemonset.Named(f.Unreported))
 	case f.Level < f.Newest:

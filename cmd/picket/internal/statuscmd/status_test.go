@@ -176,9 +176,9 @@ func TestStatusOfSeveralReleases(t *testing.T) {
 		want     string
 	}{
 		{[]fleetlevel.Host{old}, nil, ""},
-		{[]fleetlevel.Host{newer}, &at, "Upgrade pending: new features turn on at 2027-01-02T03:04:05Z. Until then you can still downgrade. " +
+		{[]fleetlevel.Host{newer}, &at, "Upgrade pending: new features turn on at 2027-01-02T03:04:05Z. Until then you can still downgrade by one release. " +
 			"To finish now, run: picket finish-upgrade\n\n"},
-		{[]fleetlevel.Host{newer}, nil, "Upgrade pending: new features are off, and you can still downgrade. To turn them on, run: picket finish-upgrade\n\n"},
+		{[]fleetlevel.Host{newer}, nil, "Upgrade pending: new features are off, and you can still downgrade by one release. To turn them on, run: picket finish-upgrade\n\n"},
 		{
 			[]fleetlevel.Host{old, newer},
 			nil,
