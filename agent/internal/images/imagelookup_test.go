@@ -259,6 +259,26 @@ func TestImportedImageWithPolicyAlways(t *testing.T) {
 	})
 }
 
+func TestImportOfAStandaloneHostOutlastsInit(t *testing.T) {
+	agenttest.WithFleet(t, 0, func(t *testing.T, f *agenttest.Fleet) {
+		h, tags := f.Prepare("host-01", true), &runtimetest.Tags{}
+		h.Fake.UseTags(tags)
+		tags.SetAway(true)
+		agenttest.Certify(t, h.Config, nil)
+		f.Hosts = append(f.Hosts, h)
+		h.Boot()
+		h.Imports(agenttest.Latest, "ours")
+
+		h.RestartAfter(func() error { h.Certify(true); return nil })
+		time.Sleep(time.Minute)
+		put(h, changed(agenttest.Latest, "1"))
+		time.Sleep(time.Minute)
+		if !h.RolledOut() || imagesCondition(h).Reason != "ImportedImage" {
+			t.Errorf("the rollout is not complete: %+v", imagesCondition(h))
+		}
+	})
+}
+
 func TestImportOutlastsItsDoor(t *testing.T) {
 	agenttest.WithTags(t, 2, func(t *testing.T, f *agenttest.Fleet, tags *runtimetest.Tags) {
 		lost, door, ours := f.Hosts[0], f.Hosts[1], runtimetest.Digest(agenttest.Latest, "ours")

@@ -208,8 +208,7 @@ func (m *Manager) importState(a *archivedState) (taken bool) {
 func (m *Manager) writesForUnknown(list []cluster.Object) ([]cluster.Write, error) {
 	var writes []cluster.Write
 	for _, o := range list {
-		_, isRange := nodes.OfRangeKey(o.Key) // it belongs with the ClusterCIDRs
-		if _, known := m.Store.Get(o.Key); known || (!isRange && !objects.IsSnapshotKey(o.Key) && !objects.IsRestorable(o)) || o.Withheld {
+		if _, known := m.Store.Get(o.Key); known || !m.isTakenAlong(o) || o.Withheld {
 			continue
 		}
 		var all map[string]json.RawMessage
@@ -224,6 +223,15 @@ func (m *Manager) writesForUnknown(list []cluster.Object) ([]cluster.Write, erro
 		writes = append(writes, cluster.Write{Key: o.Key, Body: b, Hash: o.Version.Hash, Content: o.Content, Author: o.Author})
 	}
 	return writes, nil
+}
+
+// isTakenAlong reports whether an object of an archived state belongs in the current state.
+func (m *Manager) isTakenAlong(o cluster.Object) bool {
+	if o.Key == objects.ImagesKey(objects.Imports) {
+		return m.Fleet.SelfIsDoor() // a plain host cannot write the list, and has nothing to report without it
+	}
+	_, isRange := nodes.OfRangeKey(o.Key) // it belongs with the ClusterCIDRs
+	return isRange || objects.IsSnapshotKey(o.Key) || objects.IsRestorable(o)
 }
 
 // newerRevocations returns writes for the revocations of an archived state that the current state lacks.
