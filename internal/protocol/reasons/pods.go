@@ -233,7 +233,8 @@ const (
 	// picketd restarts. It fails no update.
 	// Fix: Read the last lines with `picket logs ds/NAME --host HOST --previous`. If the daemon was killed, raise
 	// `terminationGracePeriodSeconds` or `--stop-timeout`. If it ignores the signal, as a shell does as process 1, add `--init` or use
-	// `exec`.
+	// `exec`. A Go program that does not handle the signal, such as node-exporter, exits with code 2 as process 1; `--init` prevents that
+	// too.
 	UncleanStop = "UncleanStop"
 
 	// Appears as: Warning event on the pod, pod condition (`picket.io/Unhealthy`)
