@@ -84,7 +84,7 @@ func (r *Result) addService(from source, service types.ServiceConfig) {
 		ds.Annotations[protect.RestartOnConfig] = "true"
 	}
 	c.convertAnnotations()
-	c.checkOverridesOfHidden()
+	c.checkOverrides()
 	c.warnOfNoScrape()
 	r.objects = append(append(r.objects, c.data...), ds)
 }

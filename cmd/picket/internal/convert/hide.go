@@ -3,14 +3,10 @@ package convert
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"regexp"
-	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/picketd/picket/internal/spec/overrides"
 )
 
 // This file moves the credentials among the variables and arguments of a service into its Secret.
@@ -32,34 +28,6 @@ func (c *converter) hideVariable(name, value string) {
 	}
 	c.warnOfIdentity("environment", name, value)
 	c.secretVariables[name] = value
-}
-
-// checkOverridesOfHidden refuses an override that removes a variable which has moved to the Secret: the container would still get it. It
-// renders the overrides with the variables where the service has them.
-func (c *converter) checkOverridesOfHidden() {
-	if !overrides.Used(c.template.Annotations) {
-		return
-	}
-	asWritten := c.template.DeepCopy()
-	container := &asWritten.Spec.Containers[0]
-	hidden := slices.DeleteFunc(slices.Sorted(maps.Keys(c.service.Environment)), func(name string) bool { return c.secretVariables[name] == "" })
-	for _, name := range hidden {
-		container.Env = append(container.Env, corev1.EnvVar{Name: name})
-	}
-	if len(hidden) == 0 || overrides.IsCostly(asWritten) {
-		return
-	}
-
-	for i, variant := range overrides.Of(asWritten).Variants(asWritten) {
-		patched := variant.Spec.Containers[0]
-		for _, name := range hidden {
-			isRemoved := !slices.ContainsFunc(patched.Env, func(v corev1.EnvVar) bool { return v.Name == name })
-			if isRemoved && len(patched.EnvFrom) > 0 {
-				c.refuse("annotations", `override %d cannot remove %s, which is in the Secret as a password. To give these hosts an empty value, `+
-					`write {name: %[2]s, value: ""}. Otherwise give them their own service`, i, name)
-			}
-		}
-	}
 }
 
 // hideArgument moves an argument to the Secret, except for the name of its flag, and returns the argument that refers to it.

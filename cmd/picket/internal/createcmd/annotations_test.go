@@ -1,6 +1,7 @@
 package createcmd
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"regexp"
@@ -130,20 +131,30 @@ func TestPrometheusLabelsStayInTheirPlace(t *testing.T) {
 	}
 }
 
-// A password is in the Secret, from which an override cannot remove it.
-func TestAnOverrideThatRemovesAPasswordIsRefused(t *testing.T) {
-	for env, isRefused := range map[string]bool{
-		"[{name: API_TOKEN, $$patch: delete}]": true,
-		"null":                                 true,
-		"[{name: API_TOKEN, value: ''}]":       false,
-		"[{name: LEVEL, $$patch: delete}]":     false,
+// Passwords and private files are in a Secret. An override that expects them elsewhere must not silently have another effect.
+func TestOverridesOfPasswordsAndFiles(t *testing.T) {
+	const (
+		emptyValue = `write {name: API_TOKEN, value: ""}`
+		ownSecret  = "{secretRef: {name: a-env}}"
+		other      = "{configMapRef: {name: db}}"
+	)
+	for _, c := range []struct{ container, pod, wantError string }{
+		{container: "env: [{name: API_TOKEN, $$patch: delete}]", wantError: emptyValue},
+		{container: "env: null", wantError: emptyValue},
+		{container: "env: [{name: API_TOKEN, value: ''}]"},
+		{container: "env: [{name: LEVEL, $$patch: delete}]"},
+		{container: "envFrom: [" + other + "]", wantError: ownSecret},
+		{container: "envFrom: [" + ownSecret + ", " + other + "]"},
+		{pod: "volumes: [{name: config, configMap: {name: db}}]", wantError: `name one of the service's volumes: ["secrets"]`},
+		{pod: "volumes: [{name: secrets, secret: {secretName: db}}]"},
+		{pod: "volumes: [{name: more, emptyDir: {}}]", container: "volumeMounts: [{name: more, mountPath: /more}]"},
 	} {
-		override := "[{nodes: role=db, spec: {containers: [{name: a, env: " + env + "}]}}]"
-		_, _, err := convertService(t, "environment: {API_TOKEN: t0ken, LEVEL: info}\n    annotations: {picket.io/overrides: \""+override+"\"}")
+		override := "[{nodes: role=db, spec: {containers: [{name: a, " + c.container + "}], " + c.pod + "}}]"
+		_, _, err := convertService(t, "environment: {API_TOKEN: t0ken, LEVEL: info}\n    volumes: ['./.env:/key:ro']\n"+
+			"    annotations: {picket.io/overrides: \""+override+"\"}")
 
-		namesTheFix := err != nil && strings.Contains(err.Error(), `write {name: API_TOKEN, value: ""}`)
-		if namesTheFix != isRefused || (err != nil) != isRefused {
-			t.Errorf("env: %s: %v", env, err)
+		if (err != nil) != (c.wantError != "") || !strings.Contains(fmt.Sprint(err), c.wantError) {
+			t.Errorf("%s: got %v, want %q", override, err, c.wantError)
 		}
 	}
 }
