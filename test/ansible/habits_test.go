@@ -179,7 +179,7 @@ func (f *fleet) checkLabelsAndTaints() {
 func (f *fleet) checkRenamedLabel() {
 	before := f.containers()
 	f.shell("sed -i s/edge:/border:/ repo/edge.yaml host_vars/host-03.lan")
-	f.failSite("default/edge would stop at once on .*host-03.*Use two runs")
+	f.failSite("default/edge would stop on .*host-03.*Use separate runs")
 	if f.containers() != before {
 		f.t.Error("a refused run has changed containers")
 	}

@@ -100,14 +100,20 @@ func TestAPlanIsForTheHostsAsTheyWillBe(t *testing.T) {
 		"a tainted new host":           {web, web, `{"name": "new", "taints": ["gpu:NoSchedule"]}`, ""},
 		"a label that is ignored":      {"", on(restricted + ": db"), `{"name": "a", "labels": {"` + restricted + `": "db"}}`, "Create; Start"},
 		"a label that moves with the selector": {
-			onWeb, on("role: www"), `{"name": "a", "labels": {"role": "www"}}`, "Change; Stop b; Interrupt a; Restart a",
+			onWeb, on("role: www"), `{"name": "a", "labels": {"role": "www"}}`, "Change; Stop b; Detour a; Restart a",
+		},
+		"a removed taint, and a selector in its place": {
+			web, onWeb, `{"name": "c"}`, "Change; Detour c; Restart a b",
+		},
+		"a new host, and a selector that excludes it": {
+			web, onWeb, `{"name": "new"}`, "Change; Detour new; Restart a b",
 		},
 		"a further label with the selector": {
 			onWeb, on("tier: www"), `{"name": "a", "labels": {"role": "web", "tier": "www"}}`, "Change; Stop b; Restart a",
 		},
 		"a taint that evicts, with its toleration": {
 			web, strings.Replace(web, "{containers", "{tolerations: [{key: gpu, operator: Exists}], containers", 1),
-			`{"name": "a", "taints": ["gpu=yes:NoExecute"]}`, "Change; Interrupt a; Restart a b",
+			`{"name": "a", "taints": ["gpu=yes:NoExecute"]}`, "Change; Detour a; Restart a b",
 		},
 		"an update and a new taint": {
 			web, strings.Replace(web, "web:1", "web:2", 1), `{"name": "a", "taints": ["gpu:NoSchedule"]}`, "Change; NoRestart a; Restart b",

@@ -50,7 +50,7 @@ const (
 	actionRestart   = "Restart"
 	actionNoRestart = "NoRestart"
 	actionStop      = "Stop"
-	actionInterrupt = "Interrupt" // the collection refuses a run with this action
+	actionDetour    = "Detour" // the collection refuses a run with this action
 	actionProtect   = "Protect"
 	actionUnprotect = "Unprotect"
 )

@@ -45,7 +45,7 @@ func (p *planner) addRollouts() {
 			p.steps = append(p.steps, step{Object: ref.String(), Action: actionUnprotect, Warning: true, Message: "will no longer be protected"})
 		}
 		p.addStop(was, ds)
-		p.addInterruption(was, ds)
+		p.addDetours(was, ds)
 		started := p.addNewHosts(was, ds)
 		p.addUpdate(was, ds, started)
 	}
@@ -111,21 +111,29 @@ func (p *planner) addStop(was, ds *appsv1.DaemonSet) {
 	}
 }
 
-// addInterruption adds the hosts that lose their pods, and then get them back. Their labels and taints change before the manifests, and
-// have no canary.
-func (p *planner) addInterruption(was, ds *appsv1.DaemonSet) {
+// addDetours adds the hosts on which a pod stops or starts only until the new manifest reaches them. Their labels and taints change before
+// the manifests, and have no canary.
+func (p *planner) addDetours(was, ds *appsv1.DaemonSet) {
 	running := sets.New(p.hostsWithPods(was)...)
-	var interrupted []string
+	var stopped, started []string
 	for _, node := range p.nextNodes {
-		isLostMeanwhile := running.Has(node.Name) && !daemonset.Place(was, node).ShouldContinue
-		if isLostMeanwhile && daemonset.Place(ds, node).ShouldRun {
-			interrupted = append(interrupted, node.Name)
+		meanwhile, afterward := daemonset.Place(was, node), daemonset.Place(ds, node)
+		switch hasPod := running.Has(node.Name); {
+		case hasPod && !meanwhile.ShouldContinue && afterward.ShouldRun:
+			stopped = append(stopped, node.Name)
+		case !hasPod && meanwhile.ShouldRun && !afterward.ShouldRun:
+			started = append(started, node.Name)
 		}
 	}
-	if len(interrupted) > 0 {
+	p.addDetour(ds, "stop", stopped)
+	p.addDetour(ds, "start", started)
+}
+
+func (p *planner) addDetour(ds *appsv1.DaemonSet, verb string, hosts []string) {
+	if len(hosts) > 0 {
 		p.steps = append(p.steps, step{
-			Object: manifest.RefOf(ds).String(), Action: actionInterrupt, Warning: true, Hosts: interrupted,
-			Message: "would stop at once on " + daemonset.Named(interrupted) + ", because labels and taints change before the manifests",
+			Object: manifest.RefOf(ds).String(), Action: actionDetour, Warning: true, Hosts: hosts,
+			Message: "would " + verb + " on " + daemonset.Named(hosts) + ", because the hosts change before the manifests",
 		})
 	}
 }

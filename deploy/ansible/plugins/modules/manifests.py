@@ -213,7 +213,7 @@ def add_plan(result: Json, change: Change, options: Json) -> None:
         if change.removed and not options["prune_follows"]:
             result["cautions"].append("The daemons of removed files keep running until you prune or delete them")
         return
-    refuse_interruptions(result["plan"])
+    refuse_detours(result["plan"])
     result["diff"] = []
     for step in result["plan"]:
         result["cautions" if step.get("warning") else "lines"].append(f"{step['object']} {step['message']}")
@@ -222,12 +222,13 @@ def add_plan(result: Json, change: Change, options: Json) -> None:
             result["diff"].append({"before": before, "after": after, "before_header": step["object"], "after_header": step["file"]})
 
 
-def refuse_interruptions(plan: List[Json]) -> None:
-    effects = [f"{step['object']} {step['message']}" for step in plan if step["action"] == "Interrupt"]
+def refuse_detours(plan: List[Json]) -> None:
+    effects = [f"{step['object']} {step['message']}" for step in plan if step["action"] == "Detour"]
     if effects:
         raise PicketError(
-            f"{'; '.join(effects)}. Nothing was changed. Use two runs: first deploy a DaemonSet that accepts these hosts both as they are and "
-            "as they will be, and then remove or change the label, or add the taint. The first run can add labels"
+            f"{'; '.join(effects)}. Nothing was changed. Use separate runs: first deploy a DaemonSet that treats these hosts the same before "
+            "and after their change, and then change the hosts. To rename a label, add the new label, then change the selector, and then "
+            "remove the old label"
         )
 
 
