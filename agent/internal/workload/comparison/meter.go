@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -36,6 +37,8 @@ type meter struct {
 	subject subject
 	pod     *corev1.Pod // as it was last seen; nil if it has not been seen
 	counter runtime.SentCounter
+	// emptyLogs are the paths of the logs that were empty at the last measurement. Such a log may be removed together with its pod.
+	emptyLogs []string
 	// since and measured are the times of the first and the last measurement.
 	since, measured, nextUsage time.Time
 }
@@ -49,6 +52,7 @@ func (m *meter) measure(ctx context.Context, s subject) {
 	if m.pod == nil || m.pod.Status.Phase != corev1.PodRunning {
 		return
 	}
+	m.noteEmptyLogs()
 	if err := m.readTraffic(now); err != nil {
 		m.Traffic = anomaly.Traffic{Problem: err.Error()}
 	}
@@ -117,20 +121,41 @@ func (m *meter) readLogs(ctx context.Context, until time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	var errs []error
-	for _, c := range pods.ContainerStatuses(m.pod) {
-		attempt, ok := pod.Attempt(m.pod, &c, c.ContainerID)
-		if !ok || c.State.Running == nil {
-			continue
-		}
+	for path, started := range m.runningLogs {
 		if m.Log.To.IsZero() {
-			m.Log.From = instant.Max(m.Log.From, c.State.Running.StartedAt.Time)
+			m.Log.From = instant.Max(m.Log.From, started)
 		}
-		errs = append(errs, addLines(ctx, &m.Log, pod.LogPath(m.podLogs, m.pod, c.Name, attempt), until))
+		err := addLines(ctx, &m.Log, path, until)
+		if !errors.Is(err, runtime.ErrNotFound) || !slices.Contains(m.emptyLogs, path) {
+			errs = append(errs, err)
+		}
 	}
 	m.Log.Advance(until)
 	m.Log.Problem = ""
 	if err := errors.Join(errs...); err != nil {
 		m.Log.Problem = "cannot read the output: " + err.Error()
+	}
+}
+
+// runningLogs yields the path of each running container's log, with the time of its start.
+func (m *meter) runningLogs(yield func(path string, started time.Time) bool) {
+	for _, c := range pods.ContainerStatuses(m.pod) {
+		attempt, ok := pod.Attempt(m.pod, &c, c.ContainerID)
+		if !ok || c.State.Running == nil {
+			continue
+		}
+		if !yield(pod.LogPath(m.podLogs, m.pod, c.Name, attempt), c.State.Running.StartedAt.Time) {
+			return
+		}
+	}
+}
+
+func (m *meter) noteEmptyLogs() {
+	m.emptyLogs = nil
+	for path := range m.runningLogs {
+		if info, err := os.Stat(path); err == nil && info.Size() == 0 {
+			m.emptyLogs = append(m.emptyLogs, path)
+		}
 	}
 }
 
