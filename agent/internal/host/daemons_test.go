@@ -198,6 +198,7 @@ func TestExitsOutlastAnUpdateAndAReboot(t *testing.T) {
 
 func TestAnUncleanStopIsReportedAndFailsNoUpdate(t *testing.T) {
 	for cause, end := range map[string]func(h *agenttest.FleetHost, id string){
+		"exited with code 2 while it stopped":                  func(h *agenttest.FleetHost, id string) { h.Fake.Exit(id, 2) },
 		"crashed with code 139 (SIGSEGV) while it stopped":     func(h *agenttest.FleetHost, id string) { h.Fake.Exit(id, 139) },
 		"did not stop within its grace period, and was killed": func(*agenttest.FleetHost, string) {},
 	} {

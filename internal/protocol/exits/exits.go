@@ -74,6 +74,9 @@ func (o Outcome) Text() string {
 	case Stopped:
 		return "stopped with " + code
 	case StopCrashed:
+		if SignalOf(o.Code) == "" { // some programs answer a stop signal with such a code
+			return "exited with " + code + " while it stopped"
+		}
 		return "crashed with " + code + " while it stopped"
 	case StopKilled:
 		return "did not stop within its grace period, and was killed"
