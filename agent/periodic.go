@@ -341,7 +341,8 @@ func (k *Housekeeper) logsTask() periodicTask {
 func (k *Housekeeper) pressureTask(p *Platform) periodicTask {
 	imagefs := ""
 	comparison := k.Loop.Rollout.Comparison
-	return periodicTask{interval: PressureInterval, atStart: true, wake: [2]<-chan struct{}{comparison.PressureWanted}, run: func(ctx context.Context) error {
+	wake := [2]<-chan struct{}{comparison.PressureWanted, k.Runtime.NetworkRefusalChanges()}
+	return periodicTask{interval: PressureInterval, atStart: true, wake: wake, run: func(ctx context.Context) error {
 		dir, err := k.imageStore(ctx)
 		if err == nil { // while containerd is unreachable, the last directory is used
 			imagefs = dir

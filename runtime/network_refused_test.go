@@ -3,6 +3,7 @@
 package runtime_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -33,6 +34,8 @@ func TestRulesThatRefusePods(t *testing.T) {
 		{"nft 'add table inet filter; add chain inet filter forward { type filter hook forward priority 0; policy drop; }'", "chain forward of table inet filter blocks"},
 		{"nft 'add table inet last; add chain inet last end { type filter hook forward priority 99; }; add rule inet last end reject'", "chain end of table inet last blocks"},
 		{"iptables -I FORWARD -j REJECT; iptables -I FORWARD -p tcp --dport 81 -j REJECT", "chain FORWARD of table ip filter blocks"},
+		{"iptables -t raw -A PREROUTING -s " + address + "/24 -j DROP", "chain PREROUTING of table ip raw blocks"},
+		{"iptables -N USER; iptables -A USER -j DROP; iptables -I FORWARD 2 -j USER", "chain USER of table ip filter blocks"},
 		{"nft 'add table ip6 filter; add chain ip6 filter forward { type filter hook forward priority 0; policy drop; }'", ""}, // pods have none of these addresses
 	} {
 		run(t, "sh", "-c", c.rules)
@@ -47,8 +50,37 @@ func TestRulesThatRefusePods(t *testing.T) {
 	if rules := run(t, "iptables", "-S", "FORWARD"); !regexp.MustCompile(`^-P .*\n-A .* --dport 81 `).MatchString(rules) {
 		t.Errorf("the host's earlier rule must still apply to pods:\n%s", rules)
 	}
+	if rules := run(t, "iptables", "-S", "USER"); strings.Contains(rules, "ACCEPT") {
+		t.Errorf("the host's rules behind a chain must still apply to pods:\n%s", rules)
+	}
 	run(t, "nft", "add rule inet filter forward reject") // a refusal is heard sooner than silence
 	in(t, world, func() error { return silent(address + ":80") })
+	h.tearDown(p.UID)
+}
+
+// The check that follows an upgrade cannot wait for the next periodic test.
+func TestARestartTestsTheFirewallAtOnce(t *testing.T) {
+	if !inside(t) {
+		return
+	}
+	aWorld(t)
+	h := newNetHost(t)
+	h.config.Pulse = time.Hour
+	h.reopen()
+	p := aPod()
+	h.setUp(p)
+	run(t, "iptables", "-A", "FORWARD", "-i", "uplink", "-j", "DROP")
+
+	h.reopen()
+	h.awaitRefusal("blocks replies to pods")
+	eventually(t, func() error {
+		select {
+		case <-h.NetworkRefusalChanges():
+			return nil
+		default:
+			return errors.New("the change is not signaled")
+		}
+	})
 	h.tearDown(p.UID)
 }
 

@@ -145,6 +145,9 @@ func (r *Runtime) Traffic(podUIDs []string) map[string][]Interface { return r.ne
 // allows them. It returns "" if there are none. The result may be some seconds old.
 func (r *Runtime) NetworkRefused() string { return r.network.Refused() }
 
+// NetworkRefusalChanges returns a channel that receives a value when a test of the firewall has changed the result of NetworkRefused.
+func (r *Runtime) NetworkRefusalChanges() <-chan struct{} { return r.network.RefusalChanges() }
+
 // TakePassedRules returns the host's firewall rules that have begun to apply to pods since the last call, because the rules for pods have
 // moved behind them. Each has the form of the command that appends it. Of many rules, it returns the first few.
 func (r *Runtime) TakePassedRules() []string { return r.network.TakePassedRules() }

@@ -461,6 +461,9 @@ func (f *Fake) NetworkRefused() string {
 	return f.refused
 }
 
+// NetworkRefusalChanges returns nil: the fake has no firewall.
+func (f *Fake) NetworkRefusalChanges() <-chan struct{} { return nil }
+
 // TakePassedRules returns nil: the fake has no firewall.
 func (f *Fake) TakePassedRules() []string { return nil }
 

@@ -112,6 +112,7 @@ type ContainerRuntime interface {
 	PresentImages(ctx context.Context) (map[string]string, error)
 	ImageRoomWanted() <-chan struct{}
 	NetworkRefused() string
+	NetworkRefusalChanges() <-chan struct{}
 	TakePassedRules() []string
 	NetworkNotReady() error
 	PodRangeStatus() runtime.PodRangeStatus

@@ -53,3 +53,5 @@
       ansible.builtin.include_role:
         name: picketd.picket.picket
         tasks_from: healthy
+      vars:
+        picket_healthy_seconds: 3 # the new agent tests the firewall after its start

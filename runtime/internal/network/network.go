@@ -89,9 +89,10 @@ type Network struct {
 	passed     passedRules
 	forwarding [2]*forwarding // IPv4 and IPv6
 	// portsMu is held while host ports are checked and taken.
-	portsMu sync.Mutex
-	refusal atomic.Value // the string of the last probe
-	proxied atomic.Value // the last result of proxiedFamilies
+	portsMu        sync.Mutex
+	refusal        atomic.Value // the string of the last probe
+	refusalChanged chan struct{}
+	proxied        atomic.Value // the last result of proxiedFamilies
 
 	rangeStatus atomic.Value // what RangeStatus returns
 
@@ -109,6 +110,7 @@ type Network struct {
 func New(cfg Config, namespaces *namespace.Dir) *Network {
 	run := &cniExec{path: filepath.Join(cfg.Dir, "lock"), log: cfg.Log}
 	n := &Network{cfg: cfg, log: cfg.Log, namespaces: namespaces, pods: locker.New(), exec: run, firewall: &firewall{cfg: cfg, exec: run}}
+	n.refusalChanged = make(chan struct{}, 1)
 	n.links, n.nat = podLinks{namespaces}, &natTable{cfg: cfg, exec: run}
 	n.records = records(filepath.Join(cfg.Dir, "cache", "results"))
 	n.backup = recordBackup{originals: n.records, copies: records(filepath.Join(filepath.Dir(namespaces.Path), "cni")), pods: n.links}

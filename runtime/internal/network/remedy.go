@@ -25,7 +25,7 @@ func (c Config) refusalFor(v verdict, packets string, pods netip.Prefix) error {
 			"accept packets from %s and their replies; if there is no such rule, check ip rule and rp_filter", packets, legacy, c.Bridge)}
 	case firewalldTable:
 		return refusal{fmt.Errorf("firewalld blocks %s (chain %s): allow forwarding in the zone of the pod bridge, or run firewall-cmd --zone=trusted "+
-			"--change-interface=%s",
+			"--change-interface=%s, and then the same command with --permanent",
 			packets, v.chain, c.Bridge)}
 	}
 	if strings.HasPrefix(v.chain, "ufw") {
@@ -54,7 +54,7 @@ func (c Config) nftRemedy(v verdict, pods netip.Prefix) string {
 	return strings.Join(rules, "; ")
 }
 
-// iptablesRemedy returns the commands that accept pods just before the rule that has dropped them, so that earlier rules still apply to
+// iptablesRemedy returns the commands that let pods pass just before the rule that has dropped them, so that earlier rules still apply to
 // pods. It returns "" if iptables does not manage the chain.
 func (c Config) iptablesRemedy(v verdict, pods netip.Prefix) string {
 	iptables := iptablesFor(pods.Addr().AsSlice())
@@ -65,14 +65,25 @@ func (c Config) iptablesRemedy(v verdict, pods netip.Prefix) string {
 		return ""
 	}
 
-	matches := []string{"-i " + c.Bridge, "-o " + c.Bridge + " -m conntrack --ctstate RELATED,ESTABLISHED,DNAT"}
-	for _, subnet := range inFamily(iptables, c.ranges().Host) {
-		matches = append(matches, fmt.Sprintf("-o %s -d %s", c.Bridge, subnet))
+	var matches []string
+	if v.chain != "POSTROUTING" { // it has no incoming interface
+		matches = append(matches, "-i "+c.Bridge)
+	}
+	if v.chain != "PREROUTING" { // it has no outgoing interface
+		matches = append(matches, "-o "+c.Bridge+" -m conntrack --ctstate RELATED,ESTABLISHED,DNAT")
+		for _, subnet := range inFamily(iptables, c.ranges().Host) {
+			matches = append(matches, fmt.Sprintf("-o %s -d %s", c.Bridge, subnet))
+		}
+	}
+
+	target := "RETURN" // the rules that follow a chain such as DOCKER-USER still apply
+	if slices.Contains([]string{"PREROUTING", "FORWARD", "POSTROUTING"}, v.chain) {
+		target = "ACCEPT"
 	}
 	number := ruleNumber(familyOf(pods.Addr()), table, v)
 	var commands []string
 	for _, match := range matches {
-		commands = append(commands, fmt.Sprintf("%s -t %s -I %s %d %s -j ACCEPT", iptables, table, v.chain, number, match))
+		commands = append(commands, fmt.Sprintf("%s -t %s -I %s %d %s -j %s", iptables, table, v.chain, number, match, target))
 	}
 	return strings.Join(commands, " && ")
 }

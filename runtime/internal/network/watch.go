@@ -15,6 +15,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/picketd/picket/internal/sys/chans"
 )
 
 // fullCheckPeriods is the interval, in units of SyncInterval, of the checks for changes that rulesVersion does not detect.
@@ -31,6 +33,11 @@ func (n *Network) Run(ctx context.Context) {
 	var follower sync.WaitGroup
 	defer follower.Wait()
 	follower.Go(func() { n.followChanges(ctx) })
+
+	// A new release may order the rules in another way. The check that follows an upgrade must see the effect on the running pods.
+	if n.cfg.bridgeIndex() != 0 && n.awaitRanges(ctx) {
+		w.reconcile(ctx)
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -40,6 +47,20 @@ func (n *Network) Run(ctx context.Context) {
 		}
 	}
 }
+
+// awaitRanges returns false if ctx is done before the ranges are loaded.
+func (n *Network) awaitRanges(ctx context.Context) bool {
+	const pollInterval = 100 * time.Millisecond
+	for n.cfg.ranges().Loading {
+		if !chans.Sleep(ctx, pollInterval) {
+			return false
+		}
+	}
+	return true
+}
+
+// RefusalChanges returns a channel that receives a value when a probe has changed the result of Refused.
+func (n *Network) RefusalChanges() <-chan struct{} { return n.refusalChanged }
 
 // Refused returns why the host does not forward pod traffic, as of Run's last probe, or "" if it does or the state is unknown.
 func (n *Network) Refused() string {
@@ -154,7 +175,9 @@ func (w *watcher) probeForwarding(ctx context.Context) uint32 {
 			w.log.Warn("cannot test the firewall; the condition PodNetworkRefused may miss a blocking rule", "error", err)
 		}
 	}
-	w.refusal.Store(refused)
+	if before, _ := w.refusal.Swap(refused).(string); before != refused {
+		chans.Signal(w.refusalChanged)
+	}
 	w.needsReprobe, w.failure = err != nil || p.skipped, failure
 	return p.commits
 }

@@ -2,6 +2,6 @@
 - name: Wait until the fleet is healthy
   picketd.picket.wait:
     timeout: "{{ picket_patience | default(60) | int * 2 }}"
-    settle: 0
+    settle: "{{ picket_healthy_seconds | default(0) }}"
     ignore_reasons: [ManifestsOutdated]
     warn_unpruned: false
