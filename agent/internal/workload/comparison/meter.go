@@ -37,7 +37,7 @@ type meter struct {
 	subject subject
 	pod     *corev1.Pod // as it was last seen; nil if it has not been seen
 	counter runtime.SentCounter
-	// emptyLogs are the paths of the logs that were empty at the last measurement. Such a log may be removed together with its pod.
+	// emptyLogs are the paths of the logs that were empty when they were last seen. Such a log may be removed together with its pod.
 	emptyLogs []string
 	// since and measured are the times of the first and the last measurement.
 	since, measured, nextUsage time.Time
@@ -150,13 +150,19 @@ func (m *meter) runningLogs(yield func(path string, started time.Time) bool) {
 	}
 }
 
+// noteEmptyLogs keeps what it knows of a log that is gone, because the last measurement can follow the removal of the pod.
 func (m *meter) noteEmptyLogs() {
-	m.emptyLogs = nil
+	var empty []string
 	for path := range m.runningLogs {
-		if info, err := os.Stat(path); err == nil && info.Size() == 0 {
-			m.emptyLogs = append(m.emptyLogs, path)
+		isEmpty := slices.Contains(m.emptyLogs, path)
+		if info, err := os.Stat(path); err == nil {
+			isEmpty = info.Size() == 0
+		}
+		if isEmpty {
+			empty = append(empty, path)
 		}
 	}
+	m.emptyLogs = empty
 }
 
 // addLines adds the new lines of a file. If the first reading gets only a part of them, the log begins later. If a later reading does, the

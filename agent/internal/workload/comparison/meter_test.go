@@ -63,6 +63,8 @@ func TestTheLogOfAnOldPodIsGone(t *testing.T) {
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
+		m.noteEmptyLogs() // a measurement that was due before the removal
+
 		if problem := m.conclude(t.Context()).Log.Problem; (problem == "") != isKnown {
 			t.Errorf("the log had %q, and the problem is %q", content, problem)
 		}
