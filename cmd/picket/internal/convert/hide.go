@@ -20,7 +20,8 @@ var (
 	notInVariable = regexp.MustCompile(`\W+`)
 )
 
-// hideVariable moves a variable to the Secret. If it differs for each host, or its name is no key of a Secret, only its value moves.
+// hideVariable moves the value of a variable to the Secret. The container keeps an item for the variable, so that a deployment still
+// overwrites a value that was set by hand. The key is the variable's name, unless that is invalid or the value differs for each host.
 func (c *converter) hideVariable(name, value string) {
 	if nodeTemplate.MatchString(value) || notInKey.MatchString(name) {
 		c.container.Env = append(c.container.Env, corev1.EnvVar{Name: name, Value: c.hideText("environment", name, variableName(name), value)})
@@ -28,6 +29,7 @@ func (c *converter) hideVariable(name, value string) {
 	}
 	c.warnOfIdentity("environment", name, value)
 	c.secretVariables[name] = value
+	c.container.Env = append(c.container.Env, corev1.EnvVar{Name: name, Value: "$(" + name + ")"})
 }
 
 // hideArgument moves an argument to the Secret, except for the name of its flag, and returns the argument that refers to it.

@@ -14,22 +14,12 @@ import (
 // An override patches the converted pod, in which passwords and private files are not where the service has them. This file refuses the
 // overrides that would silently have another effect for that reason.
 
-// checkOverrides renders the overrides with the hidden variables among the others, so that it can see which of them an override removes.
 func (c *converter) checkOverrides() {
-	if !overrides.Used(c.template.Annotations) {
+	if !overrides.Used(c.template.Annotations) || overrides.IsCostly(c.template) { // the check of the result reports the cost
 		return
 	}
 	hidden := c.hiddenVariables()
-	asWritten := c.template.DeepCopy()
-	container := &asWritten.Spec.Containers[0]
-	for _, name := range hidden {
-		container.Env = append(container.Env, corev1.EnvVar{Name: name})
-	}
-	if overrides.IsCostly(asWritten) { // the check of the result reports that
-		return
-	}
-
-	for number, variant := range overrides.Of(asWritten).Variants(asWritten) {
+	for number, variant := range overrides.Of(c.template).Variants(c.template) {
 		c.checkKeepsPasswords(number, &variant.Spec.Containers[0], hidden)
 		c.checkMountsVolumes(number, &variant.Spec)
 	}
