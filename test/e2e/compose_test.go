@@ -18,7 +18,7 @@ services:
     image: busybox
     init: true
     env_file: app.env
-    environment: ["ID={{.Node.Hostname}}/a"]
+    environment: ["ID={{.Node.Hostname}}/a", "DB_PASSWORD=s3cret$$(ID)"]
     devices: [/dev/net/tun]
     tmpfs: /run
     volumes: ["./agent.conf:/agent.conf:ro"]
@@ -54,10 +54,12 @@ func TestRealComposeProject(t *testing.T) {
 		t.Errorf("a viewer can read the token:\n%s", manifest)
 	}
 
+	f.Run(door, "", "set", "env", "ds/agent", "DB_PASSWORD=hotfix")
+	f.Run(door, "", "rollout", "status", "ds/agent")
 	write("app.env", "LEVEL=2\n")
 	write("compose.yaml", composeFile)
 	f.matches(mustApply("--prune"), "daemonset.apps/second pruned\nsecret/second-env pruned")
-	f.matches(inPod("echo $LEVEL $OLD_TOKEN"), "^2\n$")
+	f.matches(inPod("echo $LEVEL $OLD_TOKEN $DB_PASSWORD"), `^2 s3cret\$\(ID\)\n$`)
 
 	write("agent.conf", padding+"bad\n")
 	write("compose.yaml", composeFile+"    working_dir: /tmp\n")
@@ -89,6 +91,10 @@ func TestRealComposeProject(t *testing.T) {
 		why, _ := f.Try(door, "", "why", "ds/lost")
 		return strings.Contains(why, "this host has no device /dev/picket-none")
 	})
+
+	// The project would now have a Secret with the name of one that is not its own.
+	f.Run(door, "", "create", "secret", "generic", "agent", "--from-literal=own=1")
+	f.Must(os.Chmod(filepath.Join(dir, "agent.conf"), 0o600))
 	f.Run(door, "", "delete", "-f", dir)
-	f.matches(f.Run(door, "", "get", "ds,secrets", "-o", "name"), "^$")
+	f.matches(f.Run(door, "", "get", "ds,secrets,configmaps", "-o", "name"), "^secret/agent\nconfigmap/kube-root-ca.crt\n$")
 }

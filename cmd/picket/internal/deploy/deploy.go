@@ -30,6 +30,8 @@ type Input struct {
 	Objects []manifest.Object
 	// DaemonSets has the names for all services of the project, also for those that Objects lacks. It is nil if they are unknown.
 	DaemonSets []string
+	// IsDeletion is set if the user deletes the project.
+	IsDeletion bool
 }
 
 // AreConverted reports whether the objects can be an Input: `picket create daemonset` has printed them for one project and namespace.
@@ -105,7 +107,11 @@ func (d *Deployment) compare(ctx context.Context, object manifest.Object) (Chang
 		return Change{}, err
 	}
 	if current != nil {
-		if err := d.checkOwner(object, current); err != nil {
+		switch err := d.checkOwner(object, current); {
+		case err == nil:
+		case d.IsDeletion && ref.Kind != manifest.KindDaemonSet: // it only has the name that the project would use, and stays
+			return Change{}, nil
+		default:
 			return Change{}, fmt.Errorf("%s: %w", ref, err)
 		}
 	}

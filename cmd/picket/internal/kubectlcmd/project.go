@@ -58,12 +58,13 @@ func prepareProject(cmd *cobra.Command, f cmdutil.Factory, streams genericioopti
 		return nil, err
 	}
 
+	in.IsDeletion = cmd.Name() == "delete"
 	d, err := deploy.Prepare(cmd.Context(), f, in)
 	if err != nil {
 		return nil, err
 	}
 	p := &projectCommand{cmd, f, streams, d}
-	if cmd.Name() == "delete" {
+	if in.IsDeletion {
 		return p, nil
 	}
 
