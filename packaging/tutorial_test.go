@@ -71,7 +71,8 @@ func TestTutorialsWithOnlyIPv6(t *testing.T) {
 	r.awaitMissingConfigMap(t)
 	alone.Run(t, "picket run client --image=busybox:1.35 -- sleep 1d && picket wait --for=condition=Ready pod/client && systemctl restart picketd")
 	alone.Until(t, "picket exec client -- nc -w 1 fd00:10::254 5000")
-	alone.Run(t, "picket get nodes -o wide | grep ' fd00:10::4 ' && picket delete pod client --now && apt-get purge -y picket")
+	alone.Run(t, "picket get nodes -o wide | grep ' fd00:10::4 ' && picket delete pod client --now")
+	alone.Run(t, "mount --rbind /var/lib/picket /var/lib/picket && apt-get purge -y picket") // as if picket had a disk of its own
 }
 
 func readTutorial(t *testing.T) tutorial.Page {
