@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -243,7 +242,8 @@ func TestPodRangeFirewallCheck(t *testing.T) {
 	run(t, "nft", "add table inet own; add chain inet own fw { type filter hook forward priority 0; policy drop; }; "+
 		`add rule inet own fw iifname "picket*" accept; add rule inet own fw ct state established accept`)
 	h.awaitRefusal("chain fw of table inet own blocks traffic from the pods of other hosts on uplink")
-	run(t, "sh", "-c", regexp.MustCompile(`nft '.*'`).FindString(h.NetworkRefused()))
+	forPods, _ := suggestedCommands(h.NetworkRefused())
+	run(t, "sh", "-c", forPods)
 	h.awaitRefusal("")
 
 	const sysctl = "/proc/sys/net/bridge/bridge-nf-call-iptables" // of the test's network namespace

@@ -14,6 +14,14 @@ import (
 	"github.com/picketd/picket/runtime"
 )
 
+// suggestedCommands returns the commands in a refusal.
+func suggestedCommands(refusal string) (forPods, forHostPorts string) {
+	_, forPods, _ = strings.Cut(refusal, ": run ")
+	forPods, _, _ = strings.Cut(forPods, ", and add")
+	_, forHostPorts, _ = strings.Cut(refusal, ", also run ")
+	return forPods, forHostPorts
+}
+
 // Where rules of the host refuse what pods send, the agent names them, and the command that it names lets pods through, and nothing else.
 func TestRulesThatRefusePods(t *testing.T) {
 	if !inside(t) {
@@ -40,11 +48,14 @@ func TestRulesThatRefusePods(t *testing.T) {
 	} {
 		run(t, "sh", "-c", c.rules)
 		h.awaitRefusal(c.told)
-		if c.told != "" {
-			run(t, "sh", "-c", regexp.MustCompile(`: run (.*), and add`).FindStringSubmatch(h.NetworkRefused())[1])
-		}
+		forPods, forHostPorts := suggestedCommands(h.NetworkRefused())
+		run(t, "sh", "-c", forPods)
 		h.awaitRefusal("")
 		in(t, h.path(p.UID, "net"), func() error { return expect("192.0.2.2:80", "world") })
+		if forHostPorts != "" {
+			in(t, world, func() error { return silent("192.0.2.1:8080") })
+			run(t, "sh", "-c", forHostPorts)
+		}
 		in(t, world, func() error { return expect("192.0.2.1:8080", "pod") })
 	}
 	if rules := run(t, "iptables", "-S", "FORWARD"); !regexp.MustCompile(`^-P .*\n-A .* --dport 81 `).MatchString(rules) {
@@ -53,6 +64,10 @@ func TestRulesThatRefusePods(t *testing.T) {
 	if rules := run(t, "iptables", "-S", "USER"); strings.Contains(rules, "ACCEPT") {
 		t.Errorf("the host's rules behind a chain must still apply to pods:\n%s", rules)
 	}
+
+	run(t, "iptables", "-t", "raw", "-A", "PREROUTING", "-i", "uplink", "-p", "udp", "-j", "DROP")
+	h.awaitRefusal("change or delete rule 3 of: iptables -t raw -L PREROUTING")
+
 	run(t, "nft", "add rule inet filter forward reject") // a refusal is heard sooner than silence
 	in(t, world, func() error { return silent(address + ":80") })
 	h.tearDown(p.UID)

@@ -159,6 +159,7 @@ func (p *probe) checkUplink(pods netip.Prefix, u uplink) error {
 		if err != nil || v.passed {
 			return err
 		}
+		v.isFromPod = true
 		return p.cfg.refusalFor(v, "outgoing pod traffic on "+u.name, pods)
 	}
 	if !v.interfaceOut.equalsUint32(uint32(u.index)) {

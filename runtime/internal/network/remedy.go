@@ -34,58 +34,77 @@ func (c Config) refusalFor(v verdict, packets string, pods netip.Prefix) error {
 	}
 
 	// iptables cannot read a chain that nft has changed. iptables-save then omits the whole table, and ufw reports that it is inactive.
-	if commands := c.iptablesRemedy(v, pods); commands != "" {
-		return refusal{fmt.Errorf("iptables: chain %s of table %s blocks %s: run %s, and add these rules to the file that the table is loaded from",
-			v.chain, v.table, packets, commands)}
+	blocker := fmt.Sprintf("chain %s of table %s blocks %s", v.chain, v.table, packets)
+	if isManagedByIptables(v, pods) {
+		return refusal{fmt.Errorf("iptables: %s: %s", blocker, c.iptablesRemedy(v, pods))}
 	}
-	return refusal{fmt.Errorf("nftables: chain %s of table %s blocks %s: run nft '%s', and add these rules to the file that the table is loaded from",
-		v.chain, v.table, packets, c.nftRemedy(v, pods))}
+	return refusal{fmt.Errorf("nftables: %s: %s", blocker, c.nftRemedy(v, pods))}
+}
+
+// remedy advises a command for the traffic of pods. The command for host ports is separate, because the rule may close them on purpose.
+func remedy(forPods, forHostPorts string) string {
+	text := "run " + forPods + ", and add these rules to the file that the table is loaded from"
+	if forHostPorts != "" {
+		text += "; to open all host ports to all clients, also run " + forHostPorts
+	}
+	return text
 }
 
 func (c Config) nftRemedy(v verdict, pods netip.Prefix) string {
-	var rules []string
-	for _, rule := range []string{"iifname %s accept", "oifname %s ct state established,related accept", "oifname %s ct status dnat accept"} {
-		rules = append(rules, "insert rule "+v.table+" "+v.chain+" "+fmt.Sprintf(rule, c.Bridge))
+	command := func(matches ...string) string {
+		var rules []string
+		for _, match := range matches {
+			rules = append(rules, fmt.Sprintf("insert rule %s %s %s accept", v.table, v.chain, match))
+		}
+		return "nft '" + strings.Join(rules, "; ") + "'"
 	}
-	for _, subnet := range inFamily(iptablesFor(pods.Addr().AsSlice()), c.ranges().Host) {
-		family := strings.TrimSuffix(iptablesFor(subnet.Addr().AsSlice()), "tables")
-		rules = append(rules, fmt.Sprintf("insert rule %s %s oifname %s %s daddr %s accept", v.table, v.chain, c.Bridge, family, subnet))
+
+	iptables, toPods := iptablesFor(pods.Addr().AsSlice()), "oifname "+c.Bridge
+	matches := []string{"iifname " + c.Bridge, toPods + " ct state established,related"}
+	for _, subnet := range inFamily(iptables, c.ranges().Host) {
+		matches = append(matches, fmt.Sprintf("%s %s daddr %s", toPods, strings.TrimSuffix(iptables, "tables"), subnet))
 	}
-	return strings.Join(rules, "; ")
+	return remedy(command(matches...), command(toPods+" ct status dnat"))
 }
 
-// iptablesRemedy returns the commands that let pods pass just before the rule that has dropped them, so that earlier rules still apply to
-// pods. It returns "" if iptables does not manage the chain.
-func (c Config) iptablesRemedy(v verdict, pods netip.Prefix) string {
+func isManagedByIptables(v verdict, pods netip.Prefix) bool {
 	iptables := iptablesFor(pods.Addr().AsSlice())
 	family, table, _ := strings.Cut(v.table, " ")
 	ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
 	defer cancel()
-	if family+"tables" != iptables || exec.CommandContext(ctx, iptables, "-t", table, "-S", v.chain).Run() != nil {
-		return ""
-	}
+	return family+"tables" == iptables && exec.CommandContext(ctx, iptables, "-t", table, "-S", v.chain).Run() == nil
+}
 
-	var matches []string
-	if v.chain != "POSTROUTING" { // it has no incoming interface
-		matches = append(matches, "-i "+c.Bridge)
-	}
-	if v.chain != "PREROUTING" { // it has no outgoing interface
-		matches = append(matches, "-o "+c.Bridge+" -m conntrack --ctstate RELATED,ESTABLISHED,DNAT")
-		for _, subnet := range inFamily(iptables, c.ranges().Host) {
-			matches = append(matches, fmt.Sprintf("-o %s -d %s", c.Bridge, subnet))
-		}
-	}
-
+// iptablesRemedy lets pods pass just before the rule that has dropped them, so that earlier rules still apply to pods.
+func (c Config) iptablesRemedy(v verdict, pods netip.Prefix) string {
+	iptables := iptablesFor(pods.Addr().AsSlice())
+	_, table, _ := strings.Cut(v.table, " ")
+	number := ruleNumber(familyOf(pods.Addr()), table, v)
 	target := "RETURN" // the rules that follow a chain such as DOCKER-USER still apply
 	if slices.Contains([]string{"PREROUTING", "FORWARD", "POSTROUTING"}, v.chain) {
 		target = "ACCEPT"
 	}
-	number := ruleNumber(familyOf(pods.Addr()), table, v)
-	var commands []string
-	for _, match := range matches {
-		commands = append(commands, fmt.Sprintf("%s -t %s -I %s %d %s -j %s", iptables, table, v.chain, number, match, target))
+	command := func(matches ...string) string {
+		var commands []string
+		for _, match := range matches {
+			commands = append(commands, fmt.Sprintf("%s -t %s -I %s %d %s -j %s", iptables, table, v.chain, number, match, target))
+		}
+		return strings.Join(commands, " && ")
 	}
-	return strings.Join(commands, " && ")
+
+	fromPods, toPods := "-i "+c.Bridge, "-o "+c.Bridge
+	switch {
+	case v.chain == "PREROUTING" && v.isFromPod:
+		return remedy(command(fromPods), "")
+	case v.chain == "PREROUTING", v.chain == "POSTROUTING": // they know only one of the interfaces
+		return fmt.Sprintf("that chain cannot exempt pods, so change or delete rule %d of: %s -t %s -L %s --line-numbers",
+			number, iptables, table, v.chain)
+	}
+	matches := []string{fromPods, toPods + " -m conntrack --ctstate RELATED,ESTABLISHED"}
+	for _, subnet := range inFamily(iptables, c.ranges().Host) {
+		matches = append(matches, fmt.Sprintf("%s -d %s", toPods, subnet))
+	}
+	return remedy(command(matches...), command(toPods+" -m conntrack --ctstate DNAT"))
 }
 
 // ruleNumber returns the position of a verdict's rule in its chain, from 1. The policy follows the last rule.

@@ -29,6 +29,7 @@ type trap struct {
 // verdict is the fate of a test packet. The zero value means that it was dropped outside of nftables.
 type verdict struct {
 	passed       bool
+	isFromPod    bool       // the packet was sent on the bridge
 	interfaceOut attributes // index of the interface through which it would have left
 	table, chain string     // that dropped it
 	rule         attributes // the handle of the rule that dropped it; nil for the chain's policy
