@@ -67,6 +67,9 @@ func TestRulesThatRefusePods(t *testing.T) {
 
 	run(t, "iptables", "-t", "raw", "-A", "PREROUTING", "-i", "uplink", "-p", "udp", "-j", "DROP")
 	h.awaitRefusal("change or delete rule 3 of: iptables -t raw -L PREROUTING")
+	run(t, "nft", "add table inet first; add chain inet first pre { type filter hook prerouting priority -310; }; "+
+		"add rule inet first pre iifname uplink meta l4proto udp drop")
+	h.awaitRefusal("change or delete the rule in: nft list chain inet first pre")
 
 	run(t, "nft", "add rule inet filter forward reject") // a refusal is heard sooner than silence
 	in(t, world, func() error { return silent(address + ":80") })
@@ -88,6 +91,9 @@ func TestARestartTestsTheFirewallAtOnce(t *testing.T) {
 
 	h.reopen()
 	h.awaitRefusal("blocks replies to pods")
+	if refusal := h.NetworkRefused(); strings.Contains(refusal, " -i ") {
+		t.Errorf("the advice lifts the restrictions of outgoing traffic: %s", refusal)
+	}
 	eventually(t, func() error {
 		select {
 		case <-h.NetworkRefusalChanges():

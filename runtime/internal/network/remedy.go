@@ -59,8 +59,19 @@ func (c Config) nftRemedy(v verdict, pods netip.Prefix) string {
 		return "nft '" + strings.Join(rules, "; ") + "'"
 	}
 
-	iptables, toPods := iptablesFor(pods.Addr().AsSlice()), "oifname "+c.Bridge
-	matches := []string{"iifname " + c.Bridge, toPods + " ct state established,related"}
+	fromPods, toPods := "iifname "+c.Bridge, "oifname "+c.Bridge
+	switch {
+	case v.precedesRouting() && v.isFromPod:
+		return remedy(command(fromPods), "")
+	case v.precedesRouting():
+		return fmt.Sprintf("that chain cannot exempt pods, so change or delete the rule in: nft list chain %s %s", v.table, v.chain)
+	}
+
+	matches := []string{toPods + " ct state established,related"}
+	if v.isFromPod { // otherwise this rule would only lift the host's restrictions of pods
+		matches = append(matches, fromPods)
+	}
+	iptables := iptablesFor(pods.Addr().AsSlice())
 	for _, subnet := range inFamily(iptables, c.ranges().Host) {
 		matches = append(matches, fmt.Sprintf("%s %s daddr %s", toPods, strings.TrimSuffix(iptables, "tables"), subnet))
 	}
@@ -94,13 +105,17 @@ func (c Config) iptablesRemedy(v verdict, pods netip.Prefix) string {
 
 	fromPods, toPods := "-i "+c.Bridge, "-o "+c.Bridge
 	switch {
-	case v.chain == "PREROUTING" && v.isFromPod:
+	case v.precedesRouting() && v.isFromPod:
 		return remedy(command(fromPods), "")
-	case v.chain == "PREROUTING", v.chain == "POSTROUTING": // they know only one of the interfaces
+	case v.precedesRouting(), v.chain == "POSTROUTING": // they know only one of the interfaces
 		return fmt.Sprintf("that chain cannot exempt pods, so change or delete rule %d of: %s -t %s -L %s --line-numbers",
 			number, iptables, table, v.chain)
 	}
-	matches := []string{fromPods, toPods + " -m conntrack --ctstate RELATED,ESTABLISHED"}
+
+	matches := []string{toPods + " -m conntrack --ctstate RELATED,ESTABLISHED"}
+	if v.isFromPod { // see nftRemedy
+		matches = append(matches, fromPods)
+	}
 	for _, subnet := range inFamily(iptables, c.ranges().Host) {
 		matches = append(matches, fmt.Sprintf("%s -d %s", toPods, subnet))
 	}

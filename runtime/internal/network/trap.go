@@ -35,6 +35,9 @@ type verdict struct {
 	rule         attributes // the handle of the rule that dropped it; nil for the chain's policy
 }
 
+// precedesRouting reports whether the packet was dropped before the host knew where it goes.
+func (v verdict) precedesRouting() bool { return v.interfaceOut == nil }
+
 func openTrap(flow tuple) (_ *trap, err error) {
 	t := &trap{flow: flow}
 	t.nftTable, err = openTable(probeName, familyOf(flow.from.Addr()))
