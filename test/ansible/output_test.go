@@ -178,10 +178,12 @@ func (f *fleet) checkComposeProject() {
 	f.refuseOutput(out, "hunter2", "aHVudGVyM", "encrypt the file")
 
 	f.write("prod/logs/env", "NEW=1\n")
-	f.write("prod/logs/compose.yaml", "services:\n"+fmt.Sprintf(service, "first"))
+	f.write("prod/logs/run", "#!/bin/sh\necho $DB_PASS $OLD $NEW\n")
+	f.shell("ansible-vault encrypt " + vault + " prod/logs/run && chmod +x prod/logs/run")
+	f.write("prod/logs/compose.yaml", "services:\n"+strings.Replace(fmt.Sprintf(service, "first"), "init:", "volumes: ['./run:/print:ro'], init:", 1))
 	f.matchOutput(f.push(projects, vault, prune), "default/second was pruned")
-	if got := f.picket("exec", "ds/first", "--", "sh", "-c", "echo $DB_PASS $OLD $NEW"); got != "hunter2 1\n" {
-		f.t.Errorf("the variables of the pod are %q", got)
+	if got := f.picket("exec", "ds/first", "--", "/print"); got != "hunter2 1\n" {
+		f.t.Errorf("a vaulted script prints the variables %q", got)
 	}
 }
 

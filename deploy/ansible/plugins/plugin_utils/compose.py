@@ -2,6 +2,7 @@
 
 import json
 import os
+import stat
 import tempfile
 from pathlib import Path
 from typing import Callable, List, NamedTuple, Optional, Tuple
@@ -41,7 +42,7 @@ def mirror(source: Path, target: Path, decrypt: Callable[[Path], bytes]) -> bool
             original = Path(parent, name)
             if is_vaulted(original):
                 has_vaulted = True
-                (copy / name).touch(mode=0o600)
+                (copy / name).touch(mode=0o600 | (original.stat().st_mode & stat.S_IXUSR))
                 (copy / name).write_bytes(decrypt(original))
             else:
                 (copy / name).symlink_to(original)
