@@ -95,7 +95,7 @@ func (c *CatchUp) holds(need Guarantee) bool {
 		defer c.rosterCheck.Unlock()
 		return c.isRosterKnown()
 	case UpToDate:
-		return c.isUpToDate()
+		return c.isStandalone() || c.isUpToDate()
 	}
 	select {
 	case <-c.synced:
