@@ -21,7 +21,7 @@ func TestTheOnlyHostIsLabeledAfterItsDaemonSetIsCreated(t *testing.T) {
 		h.Apply(agenttest.WebOf("busybox:1", "nodeSelector: {role: db}"))
 		time.Sleep(time.Minute)
 
-		agenttest.MustSucceed(t, h.ChangeNode(func(n *corev1.Node) { n.Labels["role"] = "db" }))
+		agenttest.MustSucceed(t, h.ChangeNodeOf("host-02", func(n *corev1.Node) { n.Labels["role"] = "db" }))
 		f.Within(time.Minute, "the daemon runs", func() bool { return h.Runs("busybox:1") })
 	})
 }
