@@ -35,6 +35,7 @@ var listedForDocker = regexp.MustCompile(`^(` + strings.Join([]string{
 	`mount /sbin/docker-init: \w+ ro,relatime \| \w+ ro,relatime master`,                 // nothing can be mounted below a file
 	`mount (/run/secrets/password|/etc/conf.d|/etc/\w+.key): tmpfs ro,\S+ \| \w+ ro,\S+`, // that directory has the file of a secret
 	`file /etc/readable.key: -rw-r--r-- 0:0 \| -rw------- 1000:0`,
+	`env PICKET_ARG_\w+: .* \| none`,
 
 	// Debian's Docker 20.10 differs from later releases.
 	`mount /host/\S+: \S+ ro,.* \| \S+ rw,.*`,

@@ -42,8 +42,9 @@ type converter struct {
 
 	annotations      map[string]string // of the DaemonSet
 	volumeNames      sets.Set[string]
-	secretVariables  types.Mapping
-	usesNodeName     bool // see nodeNameVariable
+	secretVariables  types.Mapping // the container gets them by envFrom
+	hiddenTexts      types.Mapping // see addSecretVariable
+	usesNodeName     bool          // see nodeNameVariable
 	hasReportedLimit bool
 }
 

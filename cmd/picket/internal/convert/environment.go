@@ -13,6 +13,7 @@ import (
 // convertProcess sets the variables and the command line, which can refer to variables that the conversion adds.
 func (c *converter) convertProcess() {
 	c.secretVariables = c.readEnvFiles()
+	c.hiddenTexts = types.Mapping{}
 	fromFiles := maps.Clone(c.secretVariables)
 	for _, name := range slices.Sorted(maps.Keys(fromFiles)) {
 		if _, isOverridden := c.service.Environment[name]; !isOverridden {
@@ -26,15 +27,14 @@ func (c *converter) convertProcess() {
 	if c.usesNodeName {
 		c.container.Env = slices.Insert(c.container.Env, 0, corev1.EnvVar{Name: nodeNameVariable, ValueFrom: nodeName()})
 	}
-	if len(c.secretVariables) == 0 {
-		return
+
+	secret := c.secretOfVariables()
+	if len(c.secretVariables) > 0 {
+		c.container.EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: secret}}}
 	}
-	secret := c.secret(c.name + "-env")
-	for name, value := range c.secretVariables {
-		secret.Data[name] = []byte(value)
+	for name, value := range c.hiddenTexts.Clone().Merge(c.secretVariables) {
+		c.secret(secret.Name).Data[name] = []byte(value)
 	}
-	name := corev1.LocalObjectReference{Name: secret.Name}
-	c.container.EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: name}}}
 }
 
 func (c *converter) convertEnvironment() {
@@ -51,12 +51,13 @@ func (c *converter) convertEnvironment() {
 
 func (c *converter) convertVariable(name, value string) {
 	variables := c.variablesOfPair(name, value)
+	isPassedOn := len(variables) == 0 && !c.written.HasAny(value, name+"="+value)
 	if isCredential(name, value) || credentialIn(name+"=", value, variables) != "" {
-		c.hideVariable(name, value)
+		isWritten := len(variables) == 0 && !isPassedOn
+		c.hideVariable(name, value, isWritten)
 		return
 	}
 
-	isPassedOn := len(variables) == 0 && !c.written.HasAny(value, name+"="+value)
 	if isPassedOn && c.project.Environment[name] == value && !isSwitch(value) {
 		variables = types.Mapping{name: value}
 	}

@@ -11,7 +11,7 @@ import (
 
 // This file moves the credentials among the variables and arguments of a service into its Secret.
 
-// argumentPrefix begins the name of a variable that holds an argument with a credential, or a part of a value.
+// argumentPrefix begins the name of a variable that holds a credential, to which an argument or another variable refers.
 const argumentPrefix = "PICKET_ARG_"
 
 var (
@@ -20,16 +20,16 @@ var (
 	notInVariable = regexp.MustCompile(`\W+`)
 )
 
-// hideVariable moves the value of a variable to the Secret. The container keeps an item for the variable, so that a deployment still
-// overwrites a value that was set by hand. The key is the variable's name, unless that is invalid or the value differs for each host.
-func (c *converter) hideVariable(name, value string) {
-	if nodeTemplate.MatchString(value) || notInKey.MatchString(name) {
-		c.container.Env = append(c.container.Env, corev1.EnvVar{Name: name, Value: c.hideText("environment", name, variableName(name), value)})
+// hideVariable moves the value of a variable to the Secret. A value from outside the service's file is treated as that of an env file. A
+// written variable stays an item of the container, which overrides and picket set env can change or remove.
+func (c *converter) hideVariable(name, value string, isWritten bool) {
+	if isWritten || nodeTemplate.MatchString(value) || notInKey.MatchString(name) {
+		reference := c.hideText("environment", name, variableName(name), value)
+		c.container.Env = append(c.container.Env, corev1.EnvVar{Name: name, Value: reference})
 		return
 	}
 	c.warnOfIdentity("environment", name, value)
 	c.secretVariables[name] = value
-	c.container.Env = append(c.container.Env, corev1.EnvVar{Name: name, Value: "$(" + name + ")"})
 }
 
 // hideArgument moves an argument to the Secret, except for the name of its flag, and returns the argument that refers to it.
@@ -49,14 +49,23 @@ func (c *converter) hideText(key, subject, credential, text string) string {
 	return strings.Join(parts, "$("+nodeNameVariable+")")
 }
 
-// addSecretVariable stores a value under a name that no other value has, and returns that name.
+// addSecretVariable stores a value under a name that no other value has, and returns that name. The container requires the key: without
+// it, the daemon would get the reference itself as its password.
 func (c *converter) addSecretVariable(credential, value string) string {
 	name := argumentPrefix + credential
-	for n := 2; c.secretVariables[name] != "" && c.secretVariables[name] != value; n++ {
+	for n := 2; c.hiddenTexts[name] != "" && c.hiddenTexts[name] != value; n++ {
 		name = fmt.Sprint(argumentPrefix, credential, "_", n)
 	}
-	c.secretVariables[name] = value
+	if c.hiddenTexts[name] == "" {
+		key := &corev1.SecretKeySelector{LocalObjectReference: c.secretOfVariables(), Key: name}
+		c.container.Env = append(c.container.Env, corev1.EnvVar{Name: name, ValueFrom: &corev1.EnvVarSource{SecretKeyRef: key}})
+	}
+	c.hiddenTexts[name] = value
 	return name
+}
+
+func (c *converter) secretOfVariables() corev1.LocalObjectReference {
+	return corev1.LocalObjectReference{Name: c.name + "-env"}
 }
 
 // nameOfArgument names a credential that is written in an argument after its flag. previous is the argument before it.

@@ -18,37 +18,24 @@ func (c *converter) checkOverrides() {
 	if !overrides.Used(c.template.Annotations) || overrides.IsCostly(c.template) { // the check of the result reports the cost
 		return
 	}
-	hidden := c.hiddenVariables()
 	for number, variant := range overrides.Of(c.template).Variants(c.template) {
-		c.checkKeepsPasswords(number, &variant.Spec.Containers[0], hidden)
+		c.checkKeepsPasswords(number, &variant.Spec.Containers[0])
 		c.checkMountsVolumes(number, &variant.Spec)
 	}
 }
 
-// hiddenVariables returns the variables of the Secret that are not from an env file.
-func (c *converter) hiddenVariables() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.secretVariables)), func(name string) bool {
-		_, isWritten := c.service.Environment[name]
-		return !isWritten && !strings.HasPrefix(name, argumentPrefix)
-	})
-}
-
-func (c *converter) checkKeepsPasswords(number int, patched *corev1.Container, hidden []string) {
-	if len(hidden) == 0 {
-		return
+// checkKeepsPasswords refuses an override that removes a variable of addSecretVariable, but keeps a reference to it.
+func (c *converter) checkKeepsPasswords(number int, patched *corev1.Container) {
+	texts, defined := slices.Concat(patched.Command, patched.Args), sets.New[string]()
+	for _, variable := range patched.Env {
+		texts = append(texts, variable.Value)
+		defined.Insert(variable.Name)
 	}
-	secret := c.container.EnvFrom[0].SecretRef.Name
-	if !slices.ContainsFunc(patched.EnvFrom, func(s corev1.EnvFromSource) bool { return s.SecretRef != nil && s.SecretRef.Name == secret }) {
-		c.refuse("annotations", "override %d replaces envFrom, so its hosts would lack the service's passwords. Begin its list with "+
-			"{secretRef: {name: %s}}; later items take precedence", number, secret)
-		return
-	}
-
-	for _, name := range hidden {
-		isRemoved := !slices.ContainsFunc(patched.Env, func(v corev1.EnvVar) bool { return v.Name == name })
-		if isRemoved && !strings.HasPrefix(name, argumentPrefix) {
-			c.refuse("annotations", `override %d cannot remove %s, which is in the Secret as a password. To give these hosts an empty value, `+
-				`write {name: %[2]s, value: ""}. Otherwise give them their own service`, number, name)
+	for _, name := range slices.Sorted(maps.Keys(c.hiddenTexts)) {
+		refersToIt := func(text string) bool { return strings.Contains(text, "$("+name+")") }
+		if !defined.Has(name) && slices.ContainsFunc(texts, refersToIt) {
+			c.refuse("annotations", "override %d removes the variable %s, which has a password of the service. Remove variables by name, as in "+
+				"{name: NAME, $patch: delete}", number, name)
 		}
 	}
 }

@@ -133,24 +133,18 @@ func TestPrometheusLabelsStayInTheirPlace(t *testing.T) {
 
 // Passwords and private files are in a Secret. An override that expects them elsewhere must not silently have another effect.
 func TestOverridesOfPasswordsAndFiles(t *testing.T) {
-	const (
-		emptyValue = `write {name: API_TOKEN, value: ""}`
-		ownSecret  = "{secretRef: {name: a-env}}"
-		other      = "{configMapRef: {name: db}}"
-	)
 	for _, c := range []struct{ container, pod, wantError string }{
-		{container: "env: [{name: API_TOKEN, $$patch: delete}]", wantError: emptyValue},
-		{container: "env: null", wantError: emptyValue},
-		{container: "env: [{name: API_TOKEN, value: ''}]"},
-		{container: "env: [{name: LEVEL, $$patch: delete}]"},
-		{container: "envFrom: [" + other + "]", wantError: ownSecret},
-		{container: "envFrom: [" + ownSecret + ", " + other + "]"},
+		{container: "env: [{name: API_TOKEN, $$patch: delete}]"},
+		{container: "env: [{name: API_TOKEN, value: other}]"},
+		{container: "envFrom: [{configMapRef: {name: db}}]"},
+		{container: "env: null", wantError: "removes the variable PICKET_ARG_PASSWORD"},
+		{container: "env: null, args: [run]"},
 		{pod: "volumes: [{name: config, configMap: {name: db}}]", wantError: `name one of the service's volumes: ["secrets"]`},
 		{pod: "volumes: [{name: secrets, secret: {secretName: db}}]"},
 		{pod: "volumes: [{name: more, emptyDir: {}}]", container: "volumeMounts: [{name: more, mountPath: /more}]"},
 	} {
 		override := "[{nodes: role=db, spec: {containers: [{name: a, " + c.container + "}], " + c.pod + "}}]"
-		_, _, err := convertService(t, "environment: {API_TOKEN: t0ken, LEVEL: info}\n    volumes: ['./.env:/key:ro']\n"+
+		_, _, err := convertService(t, "environment: {API_TOKEN: t0ken, LEVEL: info}\n    command: --password=pw\n    volumes: ['./.env:/key:ro']\n"+
 			"    annotations: {picket.io/overrides: \""+override+"\"}")
 
 		if (err != nil) != (c.wantError != "") || !strings.Contains(fmt.Sprint(err), c.wantError) {

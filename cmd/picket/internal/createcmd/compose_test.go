@@ -51,8 +51,8 @@ func TestPasswordsOfTheEnvironmentBecomeSecrets(t *testing.T) {
 
 func TestWrittenPasswordsBecomeSecrets(t *testing.T) {
 	for line, want := range map[string]string{
-		"-e DD_API_KEY=pw-one i":                            "DD_API_KEY: cHctb25l",
-		"-e URL=https://u:pw-one@a.example i":               "secretRef",
+		"-e DD_API_KEY=pw-one i":                            "- name: DD_API_KEY\n          value: $(PICKET_ARG_DD_API_KEY)",
+		"-e URL=https://u:pw-one@a.example i":               "PICKET_ARG_URL: aHR0cHM6",
 		"-e API_KEY=pw-one/{{.Node.Hostname}} i":            "value: $(PICKET_ARG_API_KEY)$(PICKET_NODE_NAME)",
 		"-e a:KEY=pw-one i":                                 "value: $(PICKET_ARG_A_KEY)",
 		"i --db.password=pw-one":                            "- --db.password=$(PICKET_ARG_DB_PASSWORD)",
@@ -64,6 +64,10 @@ func TestWrittenPasswordsBecomeSecrets(t *testing.T) {
 		got, advice, err := convertIn(t, nil, strings.Fields("d "+line)...)
 		if err != nil || !strings.Contains(got, want) || strings.Contains(publicPart(got)+advice, "pw-") || strings.Contains(advice, "can read") {
 			t.Errorf("%s: want %s, and no readable password: %v\n%s%s", line, want, err, advice, got)
+		}
+		// Without its key, a reference would itself become the password. And envFrom would replace a list that the user has set.
+		if strings.Count(got, "secretKeyRef:") != strings.Count(publicPart(got), "$(PICKET_ARG_") || strings.Contains(got, "envFrom") {
+			t.Errorf("%s: want a required key for each reference, and no envFrom:\n%s", line, got)
 		}
 	}
 }
