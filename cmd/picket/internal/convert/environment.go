@@ -27,13 +27,22 @@ func (c *converter) convertProcess() {
 	if c.usesNodeName {
 		c.container.Env = slices.Insert(c.container.Env, 0, corev1.EnvVar{Name: nodeNameVariable, ValueFrom: nodeName()})
 	}
+	c.storeVariables()
+}
 
-	secret := c.secretOfVariables()
-	if len(c.secretVariables) > 0 {
-		c.container.EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: secret}}}
+// storeVariables adds the Secret of the variables, if there are any.
+func (c *converter) storeVariables() {
+	values := c.hiddenTexts.Clone().Merge(c.secretVariables)
+	if len(values) == 0 {
+		return
 	}
-	for name, value := range c.hiddenTexts.Clone().Merge(c.secretVariables) {
-		c.secret(secret.Name).Data[name] = []byte(value)
+	reference := c.secretOfVariables()
+	secret := c.secret(reference.Name)
+	for name, value := range values {
+		secret.Data[name] = []byte(value)
+	}
+	if len(c.secretVariables) > 0 {
+		c.container.EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: reference}}}
 	}
 }
 

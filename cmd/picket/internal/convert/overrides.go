@@ -26,7 +26,8 @@ func (c *converter) checkOverrides() {
 
 // checkKeepsPasswords refuses an override that removes a variable of addSecretVariable, but keeps a reference to it.
 func (c *converter) checkKeepsPasswords(number int, patched *corev1.Container) {
-	texts, defined := slices.Concat(patched.Command, patched.Args), sets.New[string]()
+	texts := slices.Concat(patched.Command, patched.Args)
+	defined := sets.New[string]()
 	for _, variable := range patched.Env {
 		texts = append(texts, variable.Value)
 		defined.Insert(variable.Name)
