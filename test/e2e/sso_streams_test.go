@@ -206,8 +206,10 @@ func (f *realFleet) expectStreamsToEndWithTheirRule(door, plain *lab.Host, dir s
 		f.awaitExit(s.backgroundClient, removed.Add(5*time.Second), false, s.want)
 	}
 	t.Logf("%d streams had ended after %s", len(streams), time.Since(removed))
-	for _, app := range []string{"by-picket", "on-plain"} {
-		f.Until("the commands are killed", func() bool { return !strings.Contains(f.Run(door, "", "exec", "ds/"+app, "--", "ps"), "sleep 4321") })
+	for app, h := range map[string]*lab.Host{"by-picket": door, "on-plain": plain} {
+		f.Until("the commands are killed", func() bool {
+			return !strings.Contains(f.Run(door, "", "exec", "ds/"+app, "--host="+h.Name, "--", "ps"), "sleep 4321")
+		})
 	}
 	f.matches(door.Log(), `msg=audit.* resource=pods/exec .*`+lost)
 }
