@@ -82,6 +82,20 @@ func ReadIssued(dir string) ([]IssuedRecord, error) {
 	return all, nil
 }
 
+// AwaitIssueTime returns the time for a host's next certificate. If the record in dir has a certificate of that host from the present second,
+// it first waits for the next second. Otherwise the new certificate would not be newer, and the fleet would accept both.
+func AwaitIssueTime(dir, node string) time.Time {
+	records, _ := ReadIssued(dir) // a certificate can be issued without the record
+	second := time.Now().Truncate(time.Second)
+	isOfThisSecond := func(r IssuedRecord) bool {
+		return r.Kind == IssuedHost && r.Name == node && r.NotBefore.Add(clockSkew).Equal(second)
+	}
+	if slices.ContainsFunc(records, isOfThisSecond) {
+		time.Sleep(time.Until(second.Add(time.Second)))
+	}
+	return time.Now()
+}
+
 // WasDoor reports whether the newest known certificate of a host is a door's. It consults the record in dir and the certificate in hostDir,
 // which may predate the record or be from another authority. known is false if neither has a certificate of that host.
 func WasDoor(dir, hostDir, node string) (door, known bool, err error) {

@@ -48,7 +48,7 @@ func newPKIDoor(streams genericiooptions.IOStreams) *cobra.Command {
 			if err := CheckHost(door); err != nil {
 				return err
 			}
-			return printDoorKit(streams.Out, to, door, seeds, time.Now())
+			return printDoorKit(streams.Out, to, door, seeds, pki.AwaitIssueTime(to.Dir, door.Node))
 		},
 	}
 	requireDirectory(cmd, &to.Dir, "dir", "Directory of the fleet's CA.")

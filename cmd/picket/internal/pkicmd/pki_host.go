@@ -119,7 +119,7 @@ func (c *pkiHostCommand) run(cmd *cobra.Command, name string, out io.Writer) (er
 	if host.Door && len(host.Addresses) == 0 {
 		return cmdutil.UsageErrorf(cmd, "--address is required for a door: pass the address at which users reach %s, or --door=false for a plain host", name)
 	}
-	files, err := c.issue(host, time.Now())
+	files, err := c.issue(host, pki.AwaitIssueTime(c.Dir, name))
 	if err != nil {
 		return err
 	}

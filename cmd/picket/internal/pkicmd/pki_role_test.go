@@ -3,8 +3,10 @@ package pkicmd
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/picketd/picket/internal/pki"
@@ -44,4 +46,27 @@ func TestRevokeForBrowser(t *testing.T) {
 	if want := "picket pki revoke --serial=" + issued[len(issued)-1].Serial + "\n"; !strings.Contains(out, want) {
 		t.Errorf("%s\nhas no %s", out, want)
 	}
+}
+
+// A fleet refuses a host's certificate only once it knows a newer one, and certificates have whole seconds.
+func TestReissuedCertificateIsNewer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fleet, out := filepath.Join(t.TempDir(), "fleet"), t.TempDir()
+		mustPicket(t, "pki", "init", "--dir", fleet)
+		for range 2 {
+			mustPicket(t, "pki", "host", "host-01", "--address=10.0.0.1", "--dir", fleet, "--out", out, "--force")
+			mustPicket(t, "pki", "door", "host-01", "--address=10.0.0.1", "--dir", fleet)
+		}
+
+		records, err := pki.ReadIssued(fleet)
+		records = slices.DeleteFunc(records, func(r pki.IssuedRecord) bool { return r.Kind != pki.IssuedHost })
+		if err != nil || len(records) != 4 {
+			t.Fatalf("%d certificates are recorded: %v", len(records), err)
+		}
+		for i, r := range records[1:] {
+			if !r.NotBefore.After(records[i].NotBefore) {
+				t.Errorf("the certificate of `%s` is not newer than the one before", r.Command)
+			}
+		}
+	})
 }
