@@ -86,12 +86,16 @@ func (r *Runtime) UnpublishPorts(ctx context.Context, p PodConfig) error {
 	return r.network.UnpublishPorts(ctx, p.UID)
 }
 
-// TearDownPod removes the pod's published ports, network, namespaces and cgroup, or the parts of them that are left. The pod's
-// containers must be removed first. p needs only UID and, unless it is the default, CgroupParent.
+// TearDownPod removes the pod's published ports, network, namespaces and cgroup, or the parts of them that are left. It first waits for the
+// pod's last data to arrive. The pod's containers must be removed first. p needs only UID and, unless it is the default, CgroupParent.
 func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 	if err := checkUID(p.UID); err != nil {
 		return err
 	}
+	if err := r.network.AwaitUnsent(ctx, p.UID); err != nil {
+		return fmt.Errorf("cannot wait for the pod's last data: %w", err)
+	}
+
 	defer r.network.Lock(p.UID)()
 	if p.hasReaper() || slices.Contains(r.cache.reaperPodUIDs(), p.UID) {
 		if err := r.removeReaper(ctx, p.UID); err != nil {
