@@ -99,22 +99,37 @@ func (p *publisher) publishExits(m *machine) {
 	batch := p.unrecorded
 	p.unrecorded, p.recording = nil, true
 	go func() {
-		for _, e := range batch {
-			w.recordExit(e)
-		}
+		w.recordExits(batch, p.abandoned)
 		w.post(func(*machine, time.Time) { p.recording = false })
 	}()
 }
 
-// flushTimeout is how long the record of an exit waits for the last line of the log.
-const flushTimeout = time.Second
+const (
+	// flushDelay postpones the flush of a log. The flush deletes the container's task, which would slow down the start of its successor.
+	flushDelay = 250 * time.Millisecond
+	// flushTimeout is how long the record of an exit waits for the last line of the log.
+	flushTimeout = time.Second
+)
 
-// recordExit also runs while the agent stops, because the exits of a shutdown must be kept.
-func (w *Worker) recordExit(e Exit) {
-	if w.cfg.FlushLog != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
-		defer cancel()
-		_ = w.cfg.FlushLog(ctx, e.ID) // at worst, the record lacks the last line
+// recordExits records exits at once, and again when their logs are complete. It also runs while the agent stops, because the exits of a
+// shutdown must be kept.
+func (w *Worker) recordExits(batch []Exit, abandoned <-chan struct{}) {
+	for _, e := range batch {
+		w.cfg.RecordExit(w.pod, e)
 	}
-	w.cfg.RecordExit(w.pod, e)
+	if w.cfg.FlushLog == nil {
+		return
+	}
+
+	select {
+	case <-time.After(flushDelay):
+	case <-abandoned:
+	}
+
+	for _, e := range batch {
+		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+		_ = w.cfg.FlushLog(ctx, e.ID) // at worst, the record lacks the last line
+		cancel()
+		w.cfg.RecordExit(w.pod, e)
+	}
 }

@@ -2,6 +2,7 @@ package pod
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"testing"
 	"testing/synctest"
@@ -36,4 +37,36 @@ func TestTerminationMessageHasTheLastLine(t *testing.T) {
 			expect(t, "message", b.container("web").State.Terminated.Message, "fatal")
 		})
 	}
+}
+
+// The flush of a log deletes the container's task. Its successor must not compete with that.
+func TestExitIsRecordedAtOnceAndFlushedAfterTheNextStart(t *testing.T) {
+	inBubble(t, testPod("web"), func(b *bench) {
+		steps := make(chan string, 10)
+		b.cfg.RecordExit = func(*corev1.Pod, Exit) { steps <- "record" }
+		b.cfg.FlushLog = func(context.Context, string) error {
+			steps <- "flush"
+			return nil
+		}
+		taken := func() (list []string) {
+			synctest.Wait()
+			for len(steps) > 0 {
+				list = append(list, <-steps)
+			}
+			return list
+		}
+		b.start(nil)
+		synctest.Wait()
+
+		b.fake.Exit(id("web", 0), 1)
+		expect(t, "at the exit", fmt.Sprint(taken()), "[record]")
+		expect(t, "the next attempt", b.state("web"), "Running")
+		time.Sleep(time.Second)
+		expect(t, "later", fmt.Sprint(taken()), "[flush record]")
+
+		b.fake.Exit(id("web", 1), 1)
+		expect(t, "at the second exit", fmt.Sprint(taken()), "[record]")
+		b.worker.Abandon()
+		expect(t, "when the agent stops", fmt.Sprint(taken()), "[flush record]")
+	})
 }

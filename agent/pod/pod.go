@@ -117,7 +117,7 @@ type Config struct {
 	OnEvent func(pod *corev1.Pod, eventType, reason, message string)
 	// OnUncleanStop is called before OnEnded, for each container of a stopping pod that has crashed or was killed. It must not block.
 	OnUncleanStop func(uid string, outcome exits.Outcome)
-	// RecordExit is called for each exit, when the container's log is complete. It runs on a goroutine of its own, and may block.
+	// RecordExit is called for each exit, and again when the container's log is complete. It runs on a goroutine of its own, and may block.
 	RecordExit func(pod *corev1.Pod, exit Exit)
 	// OnEnded is called once, when a stopped pod's last process has exited and its host ports are free, so that another pod may start.
 	// OnStatus follows, and the pod's containers and volumes are removed afterwards. It must not block.

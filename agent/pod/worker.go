@@ -190,7 +190,7 @@ func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler)
 	defer w.cancel()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	p := &publisher{worker: w}
+	p := &publisher{worker: w, abandoned: all.Done()}
 	probes := newProber(w.cfg, func(x probeReport) { w.post(func(m *machine, now time.Time) { m.probeReported(x, now) }) })
 	defer func() { <-probes.stop() }()
 	inFlight := 0
@@ -233,6 +233,7 @@ func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler)
 // publisher reports changes through the callbacks in Config and saves status.json, on the worker's goroutine.
 type publisher struct {
 	worker     *Worker
+	abandoned  <-chan struct{}
 	saved      checkpoint // as last written to status.json
 	saving     bool
 	ended      bool

@@ -91,8 +91,8 @@ func Open(dir string, log *slog.Logger) *Store {
 
 func (s *Store) path(id, suffix string) string { return filepath.Join(s.dir, id+suffix) }
 
-// Add records the exit of a container, and reports whether it is new. A second call for a container replaces the exit. If the files
-// cannot be written, as on a full disk, the exit is kept in memory.
+// Add records the exit of a container, and reports whether it is new. A second call for a container replaces the outcome and the end of the
+// log. If the files cannot be written, as on a full disk, the exit is kept in memory.
 func (s *Store) Add(daemon types.NamespacedName, containerID string, exit exits.Exit, logPath string) (isNew bool, err error) {
 	hash := sha256.Sum256([]byte(containerID))
 	r := &record{Exit: exit, Daemon: daemon, LogPath: logPath, id: fmt.Sprintf("%x", hash[:8])}
@@ -102,29 +102,31 @@ func (s *Store) Add(daemon types.NamespacedName, containerID string, exit exits.
 	defer s.mu.Unlock()
 	if i := slices.IndexFunc(s.records, func(o *record) bool { return o.id == r.id }); i >= 0 {
 		s.records[i].Outcome = exit.Outcome
-		return false, s.save(s.records[i])
+		return false, cmp.Or(s.save(s.records[i], tail), readErr)
 	}
 	if len(s.records) > 0 {
 		r.Serial = s.records[len(s.records)-1].Serial + 1
 	}
 	s.records = append(s.records, r)
 	s.makeRoom(daemon)
-
-	if err := os.MkdirAll(s.dir, 0o700); err != nil {
-		return true, err
-	}
-	saveErr := s.save(r)
-	tailErr := file.ReplaceState(s.path(r.id, suffixTail), tail, false)
-	return true, cmp.Or(saveErr, tailErr, readErr)
+	return true, cmp.Or(s.save(r, tail), readErr)
 }
 
-// save does not wait for the disk, which the next container needs.
-func (s *Store) save(r *record) error {
+// save writes a record and the end of its log. An empty end replaces nothing, because the log may have been removed since the last call.
+// It does not wait for the disk, which the next container needs.
+func (s *Store) save(r *record, tail []byte) error {
 	data, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	return file.ReplaceState(s.path(r.id, suffixRecord), data, false)
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return err
+	}
+
+	if err := file.ReplaceState(s.path(r.id, suffixRecord), data, false); err != nil || len(tail) == 0 {
+		return err
+	}
+	return file.ReplaceState(s.path(r.id, suffixTail), tail, false)
 }
 
 // List returns the exits of a daemon, oldest first.

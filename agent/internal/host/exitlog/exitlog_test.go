@@ -100,6 +100,28 @@ second trouble
 	}
 }
 
+func TestARecordGetsTheLastLineAndKeepsItWithoutTheLog(t *testing.T) {
+	s := newTestStore(t)
+	record := func() {
+		if _, err := s.Add(web, "web-0", exits.Exit{Container: "main", Time: friday}, s.logPath); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	s.writeLog("started")
+	record()
+	s.writeLog("started", "the last line")
+	record()
+	if err := os.Remove(s.logPath); err != nil {
+		t.Fatal(err)
+	}
+	record()
+
+	if got := s.logs(2); !strings.HasSuffix(got, "<==\nstarted\nthe last line\n") || len(s.List(web)) != 1 {
+		t.Errorf("%d exits, with the log\n%s", len(s.List(web)), got)
+	}
+}
+
 func TestACrashLoopDisplacesNeitherItsBeginningNorAnEarlierCrash(t *testing.T) {
 	const crashes = 10_000
 	s := newTestStore(t)

@@ -56,7 +56,7 @@ func (s *Store) dropOne(daemon types.NamespacedName) {
 	first, second := longest[0], longest[1]
 	first.Repeats += 1 + second.Repeats
 	first.LastRepeat = instant.Max(second.Time, second.LastRepeat)
-	_ = s.save(first) // Add reports a disk that cannot be written
+	_ = s.save(first, nil) // Add reports a disk that cannot be written
 	s.remove(second)
 }
 

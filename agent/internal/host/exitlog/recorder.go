@@ -52,13 +52,13 @@ func (r *Recorder) record(p *corev1.Pod, e pod.Exit) {
 	}
 	daemon := pods.Owner(p)
 	isNew, err := r.Add(daemon, e.ID, e.Exit, pod.LogPath(r.podLogs, p, e.Container, e.Attempt))
-	isWorthALine := isNew && e.Cause != exits.Stopped
-	if !isWorthALine && err == nil {
+	isWorthALine := e.Cause != exits.Stopped || err != nil
+	if !isNew || !isWorthALine {
 		return
 	}
 
 	message := fmt.Sprintf("container %s of DaemonSet %s %s", e.Container, daemon, e.Text())
-	if ds, exists := r.env.Cache.Get(objects.ResourceDaemonSets, daemon.Namespace, daemon.Name); exists && isNew && e.IsUncleanStop() {
+	if ds, exists := r.env.Cache.Get(objects.ResourceDaemonSets, daemon.Namespace, daemon.Name); exists && e.IsUncleanStop() {
 		r.env.Events.Record(events.ReferenceTo("apps/v1", "DaemonSet", ds), corev1.EventTypeWarning, reasons.UncleanStop, message)
 	}
 
