@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -62,7 +63,7 @@ func removeOwn(ctx context.Context, cfg Config) error {
 	_, missing := exec.LookPath("containerd")
 	switch err = waitForContainerd(ctx, rt); {
 	case err == nil:
-		if err = (podRemover{pods.RecordStore{Dir: cfg.data().PodsDir()}, rt}).removePods(ctx); err == nil {
+		if err = (podRemover{pods.RecordStore{Dir: cfg.data().PodsDir()}, rt, cfg.Logger}).removePods(ctx); err == nil {
 			err = rt.Uninstall(ctx)
 		}
 	case missing != nil: // containerd was removed first: apt purges several packages in this order
@@ -109,6 +110,7 @@ func waitForContainerd(ctx context.Context, rt *runtime.Runtime) error {
 type podRemover struct {
 	records pods.RecordStore
 	rt      *runtime.Runtime
+	log     *slog.Logger
 }
 
 func (p podRemover) removePods(ctx context.Context) error {
@@ -134,13 +136,29 @@ func (p podRemover) removePods(ctx context.Context) error {
 			return err
 		}
 	}
+
 	slices.Sort(uids)
-	for _, uid := range slices.Compact(uids) {
+	uids = slices.Compact(uids)
+	p.awaitUnsent(ctx, uids)
+	for _, uid := range uids {
 		if err := p.rt.TearDownPod(ctx, runtime.PodConfig{UID: uid}); err != nil {
 			return fmt.Errorf("pod %s: %w", uid, err)
 		}
 	}
 	return p.rt.RemoveLayers(ctx, func(string) bool { return true })
+}
+
+// awaitUnsent waits for the last data of all pods at the same time.
+func (p podRemover) awaitUnsent(ctx context.Context, uids []string) {
+	var waits sync.WaitGroup
+	for _, uid := range uids {
+		waits.Go(func() {
+			if message := pod.DescribeUnsent(p.rt.AwaitUnsent(ctx, uid)); message != "" {
+				p.log.Warn(message, "pod", uid)
+			}
+		})
+	}
+	waits.Wait()
 }
 
 // removeContainers sends the stop signal to containers, and removes them when they have exited or their grace periods are over.

@@ -3,7 +3,7 @@
 package runtime_test
 
 import (
-	"context"
+	"errors"
 	"io"
 	"net"
 	"testing"
@@ -22,7 +22,10 @@ func TestSlowServerGetsThePodsLastData(t *testing.T) {
 	server, written := closeWithUnsentData(t, h.path(p.UID, "net"), world)
 
 	removed := make(chan error)
-	go func() { removed <- h.TearDownPod(t.Context(), p) }()
+	go func() {
+		_, err := h.AwaitUnsent(t.Context(), p.UID)
+		removed <- errors.Join(err, h.TearDownPod(t.Context(), p))
+	}()
 	time.Sleep(2 * time.Second) // the server is busy
 	_ = server.SetReadDeadline(time.Now().Add(20 * time.Second))
 	received, err := io.Copy(io.Discard, server)
@@ -32,26 +35,6 @@ func TestSlowServerGetsThePodsLastData(t *testing.T) {
 	}
 	if err := <-removed; err != nil {
 		t.Error(err)
-	}
-}
-
-func TestPodIsRemovedAlthoughItsServerNeverReads(t *testing.T) {
-	if !inside(t) {
-		return
-	}
-	world := aWorld(t)
-	h := newNetHost(t)
-	p := aPod()
-	h.setUp(p)
-	closeWithUnsentData(t, h.path(p.UID, "net"), world)
-
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := h.TearDownPod(ctx, p); err != nil {
-		t.Fatal(err)
-	}
-	if leases := h.leases(); len(leases) != 0 {
-		t.Errorf("these addresses are still taken: %v", leases)
 	}
 }
 

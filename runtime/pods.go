@@ -18,9 +18,11 @@ import (
 
 	"github.com/picketd/picket/internal/sys/hostport"
 	"github.com/picketd/picket/internal/sys/thread"
+	"github.com/picketd/picket/internal/sys/waitfor"
 	"github.com/picketd/picket/runtime/internal/cgroup"
 	"github.com/picketd/picket/runtime/internal/namespace"
 	"github.com/picketd/picket/runtime/internal/network"
+	"github.com/picketd/picket/runtime/internal/unsent"
 )
 
 // SetUpPod creates the pod's missing namespaces, cgroup and network attachment. With ShareProcessNamespace it also starts the reaper, which
@@ -86,16 +88,27 @@ func (r *Runtime) UnpublishPorts(ctx context.Context, p PodConfig) error {
 	return r.network.UnpublishPorts(ctx, p.UID)
 }
 
-// TearDownPod removes the pod's published ports, network, namespaces and cgroup, or the parts of them that are left. It first waits for the
-// pod's last data to arrive. The pod's containers must be removed first. p needs only UID and, unless it is the default, CgroupParent.
+// AwaitUnsent waits until the data that the pod's ended processes have written to TCP connections has arrived. If a peer is too slow, it
+// returns the number of bytes that TearDownPod will discard.
+func (r *Runtime) AwaitUnsent(ctx context.Context, podUID string) (remaining int, err error) {
+	if err := checkUID(podUID); err != nil {
+		return 0, err
+	}
+	netns := r.namespaces.Paths(podUID).Net
+	if hasOwnNetwork := namespace.Check(netns) == nil; !hasOwnNetwork {
+		return 0, nil
+	}
+
+	defer waitfor.Step(ctx, "another program to accept the last data that the pod has sent over TCP")()
+	return unsent.Await(ctx, netns)
+}
+
+// TearDownPod removes the pod's published ports, network, namespaces and cgroup, or the parts of them that are left. The pod's
+// containers must be removed first. p needs only UID and, unless it is the default, CgroupParent.
 func (r *Runtime) TearDownPod(ctx context.Context, p PodConfig) error {
 	if err := checkUID(p.UID); err != nil {
 		return err
 	}
-	if err := r.network.AwaitUnsent(ctx, p.UID); err != nil {
-		return fmt.Errorf("cannot wait for the pod's last data: %w", err)
-	}
-
 	defer r.network.Lock(p.UID)()
 	if p.hasReaper() || slices.Contains(r.cache.reaperPodUIDs(), p.UID) {
 		if err := r.removeReaper(ctx, p.UID); err != nil {

@@ -72,11 +72,11 @@ func (x *executor) perform(ctx context.Context, a action) (event, error) {
 		err := x.cfg.Runtime.UnpublishPorts(ctx, podConfig(x.pod, x.cfg.Host()))
 		return func(m *machine, now time.Time) { m.portsUnpublished(err, now) }, err
 	case actionTearDownPod:
-		err := x.cfg.Runtime.TearDownPod(ctx, podConfig(x.pod, x.cfg.Host()))
-		if err == nil && !a.keepsLayers {
-			err = x.removeLayers(ctx)
-		}
-		return func(m *machine, now time.Time) { m.tornDown(err, now) }, err
+		warnings, err := x.tearDownPod(ctx, a)
+		return func(m *machine, now time.Time) {
+			m.events = append(m.events, warnings...)
+			m.tornDown(err, now)
+		}, err
 	case actionCleanUp:
 		err := x.cleanUp()
 		return func(m *machine, now time.Time) { m.cleanedUp(err, now) }, err

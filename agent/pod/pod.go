@@ -25,6 +25,8 @@ type Runtime interface {
 	SetUpPod(ctx context.Context, pod runtime.PodConfig) (runtime.PodStatus, error)
 	// UnpublishPorts frees the host ports that SetUpPod published for the pod; the rest of its network stays.
 	UnpublishPorts(ctx context.Context, pod runtime.PodConfig) error
+	// AwaitUnsent waits until the last data of the pod's TCP connections has arrived, and returns the bytes that have not.
+	AwaitUnsent(ctx context.Context, podUID string) (remaining int, err error)
 	// TearDownPod removes the pod's namespaces, network and cgroup. Its containers must be gone.
 	TearDownPod(ctx context.Context, pod runtime.PodConfig) error
 	// CreateContainer creates snapshot, container and task; the process is not started.

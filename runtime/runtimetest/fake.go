@@ -49,6 +49,8 @@ type Fake struct {
 
 	// MissingControllers is returned by SetUpPod. Set it before the first call.
 	MissingControllers []string
+	// Unsent is returned by AwaitUnsent. Set it before the first call.
+	Unsent int
 }
 
 // NewFake returns a connected fake without containers.
@@ -191,6 +193,15 @@ func (f *Fake) UnpublishPorts(ctx context.Context, p runtime.PodConfig) error {
 		f.pods[p.UID] = known
 	}
 	return nil
+}
+
+// AwaitUnsent returns Unsent, and the fault that is configured for it ("await unsent").
+func (f *Fake) AwaitUnsent(ctx context.Context, _ string) (int, error) {
+	err := f.injectFault(ctx, "await unsent")
+	if errors.Is(err, runtime.ErrUnavailable) {
+		err = nil // the wait does not need containerd
+	}
+	return f.Unsent, err
 }
 
 func (f *Fake) TearDownPod(ctx context.Context, p runtime.PodConfig) error {

@@ -249,6 +249,12 @@ const (
 	// Shares the fix of: Unhealthy
 	ReadinessProbe = "ReadinessProbe"
 
+	// Appears as: Warning event on the pod
+	// Cause: The pod has ended, and a server has not accepted the last data of a TCP connection [in time](pods.md#lifecycle). That data is
+	// lost, although the daemon may count it as delivered.
+	// Fix: Check the server and the network to it. To avoid such a loss, use a protocol in which the server confirms what it has received.
+	UnsentData = "UnsentData"
+
 	// Appears as: container state
 	// Cause: The container exited or disappeared while picketd could not observe it, for example in a host crash. The exit code is shown as 255.
 	// Fix: None needed.
