@@ -370,7 +370,7 @@ reference:
 		./agent/api ./agent/internal/metrics ./internal/manifest ./test/reference
 
 BENCH ?= .
-bench: deps build
+bench: test-deps build
 ifdef RELEASE
 	scripts/bench-release '$(RELEASE)' '$(BENCH)' $(ROUNDS)
 else
