@@ -72,16 +72,17 @@ func (w *LogWriters) Watch(key string, pid int, lost func()) {
 	}
 	w.running.Go(func() {
 		shim := procStat(pid).parent
-		if shim == 0 { // the container has ended
-			return
+		isRunning := func() bool {
+			container := procStat(pid)
+			return container.alive && container.parent == shim && procStat(shim).alive
 		}
 
-		for {
+		// A logger ends with its container. A search would then read every process of the host in vain.
+		for isRunning() {
 			f, err := findLogWriter(shim, pid, key)
 			switch {
 			case errors.Is(err, errNoLogWriter):
-				// If the container or its shim has ended too, there is nothing to report.
-				if c := procStat(pid); c.alive && c.parent == shim && procStat(shim).alive {
+				if isRunning() { // it may have ended during the search
 					lost()
 				}
 				return
