@@ -16,7 +16,6 @@ func (x *executor) tearDownPod(ctx context.Context, a action) (warnings []kubeEv
 		return nil, ctx.Err() // the next agent waits again
 	}
 	if message := DescribeUnsent(lost, err); message != "" {
-		x.log.Warn(message)
 		warnings = append(warnings, kubeEvent{corev1.EventTypeWarning, reasons.UnsentData, message})
 	}
 
