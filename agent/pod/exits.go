@@ -99,7 +99,7 @@ func (p *publisher) publishExits(m *machine) {
 	batch := p.unrecorded
 	p.unrecorded, p.recording = nil, true
 	go func() {
-		w.recordExits(batch, p.abandoned)
+		w.recordExits(batch, p.ending)
 		w.post(func(*machine, time.Time) { p.recording = false })
 	}()
 }
@@ -113,7 +113,7 @@ const (
 
 // recordExits records exits at once, and again when their logs are complete. It also runs while the agent stops, because the exits of a
 // shutdown must be kept.
-func (w *Worker) recordExits(batch []Exit, abandoned <-chan struct{}) {
+func (w *Worker) recordExits(batch []Exit, ending <-chan struct{}) {
 	for _, e := range batch {
 		w.cfg.RecordExit(w.pod, e)
 	}
@@ -123,7 +123,7 @@ func (w *Worker) recordExits(batch []Exit, abandoned <-chan struct{}) {
 
 	select {
 	case <-time.After(flushDelay):
-	case <-abandoned:
+	case <-ending:
 	}
 
 	for _, e := range batch {

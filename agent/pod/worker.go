@@ -190,7 +190,7 @@ func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler)
 	defer w.cancel()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	p := &publisher{worker: w, abandoned: all.Done()}
+	p := &publisher{worker: w, ending: all.Done()}
 	probes := newProber(w.cfg, func(x probeReport) { w.post(func(m *machine, now time.Time) { m.probeReported(x, now) }) })
 	defer func() { <-probes.stop() }()
 	inFlight := 0
@@ -233,8 +233,8 @@ func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler)
 // publisher reports changes through the callbacks in Config and saves status.json, on the worker's goroutine.
 type publisher struct {
 	worker     *Worker
-	abandoned  <-chan struct{}
-	saved      checkpoint // as last written to status.json
+	ending     <-chan struct{} // closed when the pod is gone or abandoned
+	saved      checkpoint      // as last written to status.json
 	saving     bool
 	ended      bool
 	gone       bool
@@ -254,6 +254,7 @@ func (p *publisher) publish(m *machine, now time.Time) {
 	p.save(m, w.Status())
 	if m.gone && !p.gone {
 		p.gone = true
+		w.cancel() // nobody waits for the worker after OnGone, so it must end at once
 		w.log.Info("pod removed")
 		if w.cfg.OnGone != nil {
 			w.cfg.OnGone(string(w.pod.UID))
