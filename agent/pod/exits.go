@@ -9,6 +9,7 @@ import (
 
 	"github.com/picketd/picket/internal/protocol/exits"
 	"github.com/picketd/picket/internal/protocol/reasons"
+	"github.com/picketd/picket/internal/sys/chans"
 )
 
 // Exit is the end of one attempt of a container.
@@ -80,7 +81,7 @@ func (m *machine) blameEarlierStop(stop Stop) {
 }
 
 // publishExits reports the new exits, and has them recorded on a goroutine, one batch at a time.
-func (p *publisher) publishExits(m *machine) {
+func (p *publisher) publishExits(ctx context.Context, m *machine) {
 	w := p.worker
 	for _, e := range m.exits {
 		e.RevisionHash = w.exec.latest.Load().Labels[appsv1.ControllerRevisionHashLabelKey]
@@ -99,7 +100,7 @@ func (p *publisher) publishExits(m *machine) {
 	batch := p.unrecorded
 	p.unrecorded, p.recording = nil, true
 	go func() {
-		w.recordExits(batch, p.ending)
+		w.recordExits(ctx, batch)
 		w.post(func(*machine, time.Time) { p.recording = false })
 	}()
 }
@@ -111,9 +112,9 @@ const (
 	flushTimeout = time.Second
 )
 
-// recordExits records exits at once, and again when their logs are complete. It also runs while the agent stops, because the exits of a
-// shutdown must be kept.
-func (w *Worker) recordExits(batch []Exit, ending <-chan struct{}) {
+// recordExits records exits at once, and again when their logs are complete. The end of ctx only shortens the delay, because the exits of
+// a shutdown must be kept.
+func (w *Worker) recordExits(ctx context.Context, batch []Exit) {
 	for _, e := range batch {
 		w.cfg.RecordExit(w.pod, e)
 	}
@@ -121,14 +122,11 @@ func (w *Worker) recordExits(batch []Exit, ending <-chan struct{}) {
 		return
 	}
 
-	select {
-	case <-time.After(flushDelay):
-	case <-ending:
-	}
+	chans.Sleep(ctx, flushDelay)
 
 	for _, e := range batch {
-		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
-		_ = w.cfg.FlushLog(ctx, e.ID) // at worst, the record lacks the last line
+		flush, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
+		_ = w.cfg.FlushLog(flush, e.ID) // at worst, the record lacks the last line
 		cancel()
 		w.cfg.RecordExit(w.pod, e)
 	}

@@ -190,7 +190,7 @@ func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler)
 	defer w.cancel()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	p := &publisher{worker: w, ending: all.Done()}
+	p := &publisher{worker: w}
 	probes := newProber(w.cfg, func(x probeReport) { w.post(func(m *machine, now time.Time) { m.probeReported(x, now) }) })
 	defer func() { <-probes.stop() }()
 	inFlight := 0
@@ -204,9 +204,9 @@ func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler)
 			}
 			probes.syncProbes(m.desiredProbes())
 			labels.sync(starts, m)
-			p.publish(m, now)
+			p.publish(all, m, now)
 		} else {
-			p.publishExits(m)
+			p.publishExits(all, m)
 		}
 		if inFlight == 0 && !p.saving && !p.recording && !labels.busy && (m.gone || all.Err() != nil) {
 			p.saveFinal(m, now)
@@ -233,8 +233,7 @@ func (w *Worker) run(all, starts context.Context, m *machine, labels *relabeler)
 // publisher reports changes through the callbacks in Config and saves status.json, on the worker's goroutine.
 type publisher struct {
 	worker     *Worker
-	ending     <-chan struct{} // closed when the pod is gone or abandoned
-	saved      checkpoint      // as last written to status.json
+	saved      checkpoint // as last written to status.json
 	saving     bool
 	ended      bool
 	gone       bool
@@ -243,9 +242,9 @@ type publisher struct {
 	published  bool // OnStatus was called before or, for a pod that may not run yet, OnPrepared
 }
 
-func (p *publisher) publish(m *machine, now time.Time) {
+func (p *publisher) publish(ctx context.Context, m *machine, now time.Time) {
 	w := p.worker
-	p.publishExits(m)
+	p.publishExits(ctx, m)
 	if m.stage == StageRun {
 		p.publishPod(m, now)
 	} else {

@@ -36,7 +36,8 @@ func Await(ctx context.Context, netns string) (remaining int, err error) {
 
 func awaitZero(ctx context.Context, count func() (int, error)) (int, error) {
 	began := time.Now()
-	progressAt, previous := began, 0
+	progressAt := began
+	previous := 0
 	for {
 		remaining, err := count()
 		if err != nil || remaining == 0 {
