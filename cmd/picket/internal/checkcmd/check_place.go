@@ -90,7 +90,7 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 					if err := r.addSettings(ctx, i, ref, ds, t); err != nil {
 						return err
 					}
-					r.addWaves(ctx, i, ds, t)
+					r.addWaves(i, ds, t)
 					r.addGates(ctx, i, ds, t)
 					if err := r.addApplyWarnings(ctx, i, ref, ds, t); err != nil {
 						return err
@@ -111,6 +111,7 @@ func (r *checkReport) checkAgainst(ctx context.Context, files []manifest.Checked
 			}
 		}
 	}
+	r.addDurations(ctx, t)
 	return nil
 }
 
@@ -120,7 +121,7 @@ func isRefused(errs manifest.Errors, ref manifest.Ref) bool {
 }
 
 func placementOf(ref manifest.Ref, ds *appsv1.DaemonSet, nodes []*corev1.Node) placement {
-	p := placement{Object: ref.String(), isJob: ref.Kind == manifest.KindJob, Hosts: []string{}, Overrides: overridesOf(ds, nodes)}
+	p := placement{workload: ds, Object: ref.String(), isJob: ref.Kind == manifest.KindJob, Hosts: []string{}, Overrides: overridesOf(ds, nodes)}
 	known := map[string]int{}
 	for _, node := range nodes {
 		name, here := node.Name, daemonset.Place(ds, node)
@@ -140,7 +141,7 @@ func placementOf(ref manifest.Ref, ds *appsv1.DaemonSet, nodes []*corev1.Node) p
 }
 
 // addWaves adds the waves to the DaemonSet's placement, which is the file's last placement, and warns about empty waves.
-func (r *checkReport) addWaves(ctx context.Context, file int, ds *appsv1.DaemonSet, t *checkTarget) {
+func (r *checkReport) addWaves(file int, ds *appsv1.DaemonSet, t *checkTarget) {
 	placements := r.Files[file].Placements
 	p := &placements[len(placements)-1]
 	for _, w := range daemonset.HostsByWave(ds, t.nodes) {
@@ -149,9 +150,6 @@ func (r *checkReport) addWaves(ctx context.Context, file int, ds *appsv1.DaemonS
 			field := field.NewPath("metadata", "annotations").Key(protect.Waves).String()
 			r.addFinding(file, finding{Severity: severityWarning, Object: p.Object, Field: field, Message: w.Doubt})
 		}
-	}
-	if !p.isJob && t.client != nil {
-		p.addDuration(ctx, ds, t)
 	}
 }
 

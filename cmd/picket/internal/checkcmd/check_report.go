@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/picketd/picket/internal/manifest"
@@ -47,10 +48,11 @@ type finding struct {
 
 // placement has the hosts where a daemon set would run.
 type placement struct {
-	isJob  bool
-	Object string          `json:"object"`
-	Hosts  []string        `json:"hosts"`
-	Others []excludedHosts `json:"others,omitempty"`
+	workload *appsv1.DaemonSet
+	isJob    bool
+	Object   string          `json:"object"`
+	Hosts    []string        `json:"hosts"`
+	Others   []excludedHosts `json:"others,omitempty"`
 	// Waves are the groups of hosts in update order; empty without waves.
 	Waves []checkedWave `json:"waves,omitempty"`
 	// ExpectedSeconds is the estimated duration of an update in waves, without holds. duration explains it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/picketd/picket/cmd/picket/internal/cli"
@@ -28,9 +29,30 @@ func (r *checkReport) addTimingWarnings(files []manifest.CheckedFile) {
 	}
 }
 
-// addDuration adds the expected duration of an update to a placement that has its waves.
-func (p *placement) addDuration(ctx context.Context, ds *appsv1.DaemonSet, t *checkTarget) {
-	if len(p.Waves) == 0 {
+// parallelEstimates is how many DaemonSets check asks the fleet about at a time.
+const parallelEstimates = 8
+
+// addDurations adds the expected duration of each update in waves. The requests overlap, because each DaemonSet needs one.
+func (r *checkReport) addDurations(ctx context.Context, t *checkTarget) {
+	if t.client == nil {
+		return
+	}
+
+	var group errgroup.Group
+	group.SetLimit(parallelEstimates)
+	for _, file := range r.Files {
+		for i := range file.Placements {
+			group.Go(func() error {
+				file.Placements[i].addDuration(ctx, t)
+				return nil
+			})
+		}
+	}
+	_ = group.Wait()
+}
+
+func (p *placement) addDuration(ctx context.Context, t *checkTarget) {
+	if p.isJob || len(p.Hosts) == 0 || len(p.Waves) == 0 {
 		return
 	}
 	hosts := make([]int, len(p.Waves))
@@ -38,8 +60,8 @@ func (p *placement) addDuration(ctx context.Context, ds *appsv1.DaemonSet, t *ch
 		hosts[i] = len(w.Hosts)
 	}
 
-	measured := cli.FetchTurn(ctx, t.client.Discovery().RESTClient(), ds)
-	if e, ok := timing.OfUpdate(ds, hosts, measured); ok {
+	measured := cli.FetchTurn(ctx, t.client.Discovery().RESTClient(), p.workload)
+	if e, ok := timing.OfUpdate(p.workload, hosts, measured); ok {
 		p.ExpectedSeconds, p.duration = int64(e.Total()/time.Second), e.String()
 	}
 }
