@@ -139,7 +139,9 @@ func (p podRemover) removePods(ctx context.Context) error {
 
 	slices.Sort(uids)
 	uids = slices.Compact(uids)
-	p.awaitUnsent(ctx, uids)
+	if err := p.awaitUnsent(ctx, uids); err != nil {
+		return err
+	}
 	for _, uid := range uids {
 		if err := p.rt.TearDownPod(ctx, runtime.PodConfig{UID: uid}); err != nil {
 			return fmt.Errorf("pod %s: %w", uid, err)
@@ -148,17 +150,19 @@ func (p podRemover) removePods(ctx context.Context) error {
 	return p.rt.RemoveLayers(ctx, func(string) bool { return true })
 }
 
-// awaitUnsent waits for the last data of all pods at the same time.
-func (p podRemover) awaitUnsent(ctx context.Context, uids []string) {
+// awaitUnsent waits for the last data of all pods at the same time. It fails only if ctx ends; the next call then waits again.
+func (p podRemover) awaitUnsent(ctx context.Context, uids []string) error {
 	var waits sync.WaitGroup
 	for _, uid := range uids {
 		waits.Go(func() {
-			if message := pod.DescribeUnsent(p.rt.AwaitUnsent(ctx, uid)); message != "" {
+			message := pod.DescribeUnsent(p.rt.AwaitUnsent(ctx, uid))
+			if message != "" && ctx.Err() == nil {
 				p.log.Warn(message, "pod", uid)
 			}
 		})
 	}
 	waits.Wait()
+	return ctx.Err()
 }
 
 // removeContainers sends the stop signal to containers, and removes them when they have exited or their grace periods are over.
