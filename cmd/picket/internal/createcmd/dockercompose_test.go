@@ -226,7 +226,16 @@ func processesOfPods(t *testing.T, manifests string) map[string]process {
 			}
 		}
 		for _, variable := range c.Env {
-			p.Environment[variable.Name] = expand(variable.Value)
+			if variable.ValueFrom == nil {
+				p.Environment[variable.Name] = expand(variable.Value)
+				continue
+			}
+			ref := variable.ValueFrom.SecretKeyRef
+			value, found := secrets[ref.Name][ref.Key]
+			if !found {
+				t.Errorf("%s needs the key %s, which the Secret %s lacks", variable.Name, ref.Key, ref.Name)
+			}
+			p.Environment[variable.Name] = string(value)
 		}
 		for _, word := range slices.Concat(c.Command, c.Args) {
 			p.Words = append(p.Words, expand(word))
