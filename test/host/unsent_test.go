@@ -34,7 +34,7 @@ func TestUninstallDeliversThePodsLastData(t *testing.T) {
 
 	removed := make(chan error)
 	go func() { removed <- agent.Uninstall(t.Context(), h.cfg) }()
-	time.Sleep(time.Second) // the server is still busy
+	time.Sleep(time.Second) // an uninstallation that does not wait would remove the network meanwhile
 	_ = server.SetReadDeadline(time.Now().Add(20 * time.Second))
 	if received, err := io.Copy(io.Discard, server); err != nil {
 		t.Errorf("the pod's data has not arrived in full, but only %d bytes: %v", received, err)
