@@ -398,6 +398,37 @@ func TestAReplacedDaemonSetHasNoSoak(t *testing.T) {
 	}
 }
 
+// The other hosts await a new view from a host for as long as its status shows an old pod.
+func TestAHostWhoseOldPodStopsSlowlyIsNotUnreachable(t *testing.T) {
+	longtest.SkipUnlessEnabled(t)
+	changesOfTheView := map[string]func(*shapedFleet){
+		"the first wave opens": func(f *shapedFleet) {
+			f.replace(protectionStories["a good change"])
+		},
+		"a host joins": func(f *shapedFleet) {
+			canary := f.selected[0]
+			canary.Fake.SetDeaf(canary.Running()[0].ID)
+			f.change(protectionStories["a good change"])
+			f.tickFor(5)
+			f.addHost(len(f.Hosts), '-')
+		},
+	}
+
+	for name, changeView := range changesOfTheView {
+		t.Run(name, func(t *testing.T) {
+			withShape(t, "-s-", func(f *shapedFleet) {
+				changeView(f)
+				f.Must(f.awaitVerdict())
+
+				blamesHost := func(message string) bool { return strings.Contains(message, "unreachable") }
+				if i := slices.IndexFunc(f.messages, blamesHost); i >= 0 {
+					f.T.Errorf("all hosts work, but the user has read: %s", f.messages[i])
+				}
+			})
+		})
+	}
+}
+
 // Clients do not wait for its first wave, but that wave still judges the new pod.
 func TestAReplacedDaemonSetThatCrashesHalts(t *testing.T) {
 	longtest.SkipUnlessEnabled(t)

@@ -84,10 +84,12 @@ func (p *planner) beginMissedAttempt() {
 func (p *planner) ownState() SelfState {
 	present := StartupState{p.view.Common.Version(), p.view.Common.Roster[p.self.Node.Name].Number}
 	hasOldPod := slices.ContainsFunc(p.livePods(), func(pod Pod) bool { return !p.isCurrent(pod) })
+	reported, hasPod := p.reportedPod()
 	own := SelfState{
 		Placed:   p.placement.ShouldRun,
 		Old:      hasOldPod || p.firstPod.code != CodeNone,
 		Stuck:    p.attempt.isStuck(),
+		ShowsOld: hasPod && !p.isCurrent(reported),
 		Unsure:   p.startup == present,
 		LostDisk: p.lostDisk,
 	}

@@ -57,6 +57,9 @@ type SelfState struct {
 	Wants bool
 	Old   bool // it runs a pod of an older revision, available or not, or waits for its first pod
 	Stuck bool
+	// ShowsOld is set if its status shows a pod of an older revision, even one that is terminating or has finished. That is Peer.Old for the
+	// other hosts, which then await each new view.
+	ShowsOld bool
 	// Unsure is set if the agent may have abstained under this version before a restart, without saving that.
 	Unsure bool
 	// LostDisk is set if the host may have its roster entry because it lost its disk. It is needed only once for each such entry.
@@ -203,7 +206,7 @@ func (r *Ruling) ackView(t Turn, own SelfState) {
 
 // hasOldPods reports whether any pod is known to be of an older revision.
 func (t Turn) hasOldPods(own SelfState) bool {
-	if own.Old {
+	if own.Old || own.ShowsOld {
 		return true
 	}
 	for _, p := range t.Peers {
