@@ -156,6 +156,7 @@ func (f *fleet) upgrade(from, to build) {
 			f.keepsLater(one, step.doors)
 		}
 		f.updates(step.doors[i%2], step.doors[1-i%2]) // written through either build in turn
+		f.runsJob(step.doors[i%2], step.doors[1-i%2])
 		f.reachEachOther()
 		f.checkEndpoints()
 		if step.host == two {

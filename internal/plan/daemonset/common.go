@@ -103,28 +103,9 @@ func (c Common) Version() Version {
 
 // Digest returns the hash of the whole view. It reads the whole roster, so the caller should cache the result.
 func (c Common) Digest() Digest {
-	b := binary.BigEndian.AppendUint64(nil, c.Generation)
-	b = append(b, c.Hash[:]...)
-	b = binary.AppendUvarint(b, uint64(len(c.Configs)))
-	b = append(b, c.Configs...)
-	for _, node := range sortedKeys(c.Exclusions) {
-		e := c.Exclusions[node]
-		if !c.isObsolete(node, e) {
-			b = appendText(b, node)
-			b = binary.AppendUvarint(b, e.Entry<<1|uint64(oneIf(e.Lifted)))
-		}
-	}
-	b = append(b, 0)
-	for _, node := range c.sortedNames() {
-		b = appendText(b, node)
-		b = binary.AppendUvarint(b, c.Roster[node].Number<<1|uint64(oneIf(c.Roster[node].Out)))
-	}
+	b := c.encodeVersionAndHosts()
 	b = binary.AppendUvarint(append(b, 0), uint64(c.Level))
-	if c.Stage.Waves > 0 {
-		b = binary.AppendUvarint(append(b, 0, 0), uint64(c.Stage.Number))
-		b = appendText(b, c.Stage.Stored)
-	}
-	sum := sha256.Sum256(b)
+	sum := sha256.Sum256(c.appendStage(b))
 
 	// The roster tag replaces the beginning.
 	b = b[:0]
@@ -134,6 +115,44 @@ func (c Common) Digest() Digest {
 	names := sha256.Sum256(b)
 	copy(sum[:4], names[:])
 	return Digest(sum[:]).clearLapsed()
+}
+
+// JobDigest is Digest for the view of a Job. It has no roster tag, because the hosts of a Job never change, and it is equal at all levels.
+func (c Common) JobDigest() Digest {
+	sum := sha256.Sum256(c.appendStage(c.encodeVersionAndHosts()))
+	return Digest(sum[:]).clearLapsed()
+}
+
+// encodeVersionAndHosts returns the beginning of the input of a digest.
+func (c Common) encodeVersionAndHosts() []byte {
+	b := binary.BigEndian.AppendUint64(nil, c.Generation)
+	b = append(b, c.Hash[:]...)
+	b = binary.AppendUvarint(b, uint64(len(c.Configs)))
+	b = append(b, c.Configs...)
+
+	for _, node := range sortedKeys(c.Exclusions) {
+		e := c.Exclusions[node]
+		if !c.isObsolete(node, e) {
+			b = appendText(b, node)
+			b = binary.AppendUvarint(b, e.Entry<<1|uint64(oneIf(e.Lifted)))
+		}
+	}
+
+	b = append(b, 0)
+	for _, node := range c.sortedNames() {
+		b = appendText(b, node)
+		b = binary.AppendUvarint(b, c.Roster[node].Number<<1|uint64(oneIf(c.Roster[node].Out)))
+	}
+	return b
+}
+
+// appendStage appends the end of the input of a digest, which only an update in waves has.
+func (c Common) appendStage(b []byte) []byte {
+	if c.Stage.Waves == 0 {
+		return b
+	}
+	b = binary.AppendUvarint(append(b, 0, 0), uint64(c.Stage.Number))
+	return appendText(b, c.Stage.Stored)
 }
 
 // sortedKeys returns the keys of a map, sorted.

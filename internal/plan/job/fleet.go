@@ -52,7 +52,7 @@ func newFleet(v *View, self string) fleet {
 			c.Exclusions[node] = daemonset.Exclusion{Entry: entry}
 		}
 	}
-	return fleet{View: v, Options: OptionsOf(v.Job), id: idOf(v.Job), self: self, common: c, digest: c.Digest()}
+	return fleet{View: v, Options: OptionsOf(v.Job), id: idOf(v.Job), self: self, common: c, digest: c.JobDigest()}
 }
 
 // survey reads the statuses of all hosts. own is this host's status, and wave its wave.
