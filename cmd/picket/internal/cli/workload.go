@@ -30,7 +30,7 @@ func ParseWorkloadName(f cmdutil.Factory, cmd *cobra.Command, args []string) (ki
 	}
 	switch {
 	case len(parts) == 1 && parts[0] != "" && WorkloadTypes[parts[0]] != TypeDaemonSet: // as in earlier releases, "job" is a name
-	case len(parts) != 2 || parts[1] == "" || strings.Contains(parts[1], "/"):
+	case len(parts) != 2 || parts[1] == "" || strings.Contains(parts[0]+parts[1], "/"):
 		return "", name, cmdutil.UsageErrorf(cmd, "the name of exactly one DaemonSet or Job is required")
 	case WorkloadTypes[parts[0]] == "":
 		return "", name, cmdutil.UsageErrorf(cmd, "%s supports only DaemonSets and Jobs, not %q", cmd.Name(), parts[0])
