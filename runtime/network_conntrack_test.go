@@ -3,12 +3,15 @@
 package runtime_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	goruntime "runtime"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -170,14 +173,23 @@ func dialUDP(t testing.TB, netns, address string) (c udpClient) {
 	return c
 }
 
-// hears sends until a word is answered, or so many times. The word "" is no answer to any of them.
+// questions counts the calls of hears.
+var questions atomic.Int64
+
+// hears sends until a word is answered, or so many times. The word "" is no answer to any of them. A late answer to an earlier call
+// does not count: it says nothing about where datagrams go now.
 func (c udpClient) hears(word string, times int) error {
+	question := fmt.Sprint(questions.Add(1), "?")
 	answer, got := make([]byte, 64), ""
 	for range times {
-		_, _ = c.Write([]byte("?")) // refused while nobody listens
+		_, _ = c.Write([]byte(question)) // refused while nobody listens
 		_ = c.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
 		n, err := c.Read(answer)
-		if got = string(answer[:n]); err == nil && got == word {
+		for err == nil && !bytes.HasPrefix(answer[:n], []byte(question)) {
+			n, err = c.Read(answer)
+		}
+
+		if got = strings.TrimPrefix(string(answer[:n]), question); err == nil && got == word {
 			return nil
 		}
 		if err == nil && word == "" {
@@ -193,7 +205,7 @@ func (c udpClient) hears(word string, times int) error {
 	return fmt.Errorf("heard %q, want %q", got, word)
 }
 
-// echo answers datagrams with a word.
+// echo answers each datagram with its text and a word.
 func echo(t testing.TB, netns, address, word string) {
 	t.Helper()
 	in(t, netns, func() error {
@@ -204,11 +216,12 @@ func echo(t testing.TB, netns, address, word string) {
 		t.Cleanup(func() { l.Close() })
 		go func() {
 			for {
-				_, from, err := l.ReadFrom(make([]byte, 64))
+				question := make([]byte, 64)
+				n, from, err := l.ReadFrom(question)
 				if err != nil {
 					return
 				}
-				_, _ = l.WriteTo([]byte(word), from)
+				_, _ = l.WriteTo(append(question[:n], word...), from)
 			}
 		}()
 		return nil
