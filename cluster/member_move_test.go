@@ -97,13 +97,22 @@ func TestACopiedDiskIsNoMove(t *testing.T) {
 		copied := &testHost{f: f, name: original.name, auth: original.auth, db: db, log: &logBook{}, host: f.net.Host("copy")}
 		f.hosts = append(f.hosts, copied)
 		copied.start(hosts[0])
-		for _, h := range f.hosts {
-			t.Log("reported after further", f.within(2*time.Minute, "the copy is reported", func() bool {
+
+		reportsCopy := func(h *testHost) bool { return slices.ContainsFunc(h.m.Snapshot().Conflicts, Conflict.Lasts) }
+		awaitReport := func(limit time.Duration, anyOf ...*testHost) {
+			t.Log("reported after further", f.within(limit, "the copy is reported", func() bool {
 				if !hosts[0].sees(original) {
 					t.Fatal("the copy has displaced the original")
 				}
-				return slices.ContainsFunc(h.m.Snapshot().Conflicts, Conflict.Lasts)
+				return slices.ContainsFunc(anyOf, reportsCopy)
 			}))
 		}
+		awaitReport(2*time.Minute, original)
+		awaitReport(2*time.Minute, copied)
+		awaitReport(2*time.Minute, hosts[0], hosts[1])
+
+		// The copy contacts the other hosts at random, and a host that it omits for conflictExpiry forgets the conflict.
+		awaitReport(10*time.Minute, hosts[0])
+		awaitReport(10*time.Minute, hosts[1])
 	})
 }
