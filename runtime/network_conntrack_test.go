@@ -31,7 +31,7 @@ func TestSteadyClientReachesTheNextPod(t *testing.T) {
 	h := newNetHost(t)
 	ports := []runtime.PortMapping{{HostPort: 8053, ContainerPort: 53, Protocol: "udp"}}
 	client := dialUDP(t, world, "192.0.2.1:8053")
-	if err := client.hears("", 10); err != nil { // before any pod has the port
+	if err := client.receives("", 10); err != nil { // before any pod has the port
 		t.Error(err)
 	}
 	for _, word := range []string{"first", "second", "third"} {
@@ -39,11 +39,11 @@ func TestSteadyClientReachesTheNextPod(t *testing.T) {
 		p.Ports = ports
 		h.setUp(p)
 		echo(t, h.path(p.UID, "net"), ":53", word)
-		if err := client.hears(word, 500); err != nil {
+		if err := client.receives(word, 500); err != nil {
 			t.Error(err)
 		}
 		if word == "second" { // its port goes first, as at the end of every pod
-			if err := errors.Join(h.UnpublishPorts(t.Context(), p), client.hears("", 10)); err != nil {
+			if err := errors.Join(h.UnpublishPorts(t.Context(), p), client.receives("", 10)); err != nil {
 				t.Error(err)
 			}
 		}
@@ -78,7 +78,7 @@ func TestSteadyClientWithOldPlugins(t *testing.T) {
 	p.Ports = []runtime.PortMapping{{HostPort: 8053, ContainerPort: 53, Protocol: "udp"}}
 	h.setUp(p)
 	echo(t, h.path(p.UID, "net"), ":53", "pod")
-	if err := client.hears("pod", 500); err != nil {
+	if err := client.receives("pod", 500); err != nil {
 		t.Error(err)
 	}
 	h.tearDown(p.UID)
@@ -173,12 +173,12 @@ func dialUDP(t testing.TB, netns, address string) (c udpClient) {
 	return c
 }
 
-// questions counts the calls of hears.
+// questions numbers the calls of udpClient.receives.
 var questions atomic.Int64
 
-// hears sends until a word is answered, or so many times. The word "" is no answer to any of them. A late answer to an earlier call
-// does not count: it says nothing about where datagrams go now.
-func (c udpClient) hears(word string, times int) error {
+// receives sends up to times datagrams, until it gets the expected reply. With "", it expects no reply. It ignores late replies to earlier
+// calls, because they do not show where datagrams go now.
+func (c udpClient) receives(word string, times int) error {
 	question := fmt.Sprint(questions.Add(1), "?")
 	answer, got := make([]byte, 64), ""
 	for range times {
@@ -193,7 +193,7 @@ func (c udpClient) hears(word string, times int) error {
 			return nil
 		}
 		if err == nil && word == "" {
-			return fmt.Errorf("heard %q from a port that nobody has", got)
+			return fmt.Errorf("received %q from a port that nobody has", got)
 		}
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			time.Sleep(time.Millisecond)
@@ -202,7 +202,7 @@ func (c udpClient) hears(word string, times int) error {
 	if word == "" {
 		return nil
 	}
-	return fmt.Errorf("heard %q, want %q", got, word)
+	return fmt.Errorf("received %q, want %q", got, word)
 }
 
 // echo answers each datagram with its text and a word.

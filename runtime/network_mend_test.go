@@ -42,11 +42,11 @@ func TestFlushedRulesComeBack(t *testing.T) {
 	}
 	flush()
 	client, sender := dialUDP(t, world, "192.0.2.1:8053"), dialUDP(t, h.path(p.UID, "net"), "192.0.2.2:53")
-	if err := errors.Join(client.hears("", 10), sender.hears("", 10)); err != nil {
+	if err := errors.Join(client.receives("", 10), sender.receives("", 10)); err != nil {
 		t.Error(err)
 	}
 	h.open()
-	eventually(t, func() error { return errors.Join(reach(), client.hears("pod", 10), sender.hears("world", 10)) })
+	eventually(t, func() error { return errors.Join(reach(), client.receives("pod", 10), sender.receives("world", 10)) })
 	h.tearDown(p.UID)
 	if after := h.traces(); after != before {
 		t.Errorf("before:\n%s\nafter:\n%s", before, after)

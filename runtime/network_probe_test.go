@@ -76,9 +76,9 @@ func TestForwardingCheckAgreesWithTheKernel(t *testing.T) {
 		}
 		client := dialUDP(t, h.path(p.UID, "net"), "192.0.2.2:53")
 		if c.want == "" {
-			err = client.hears("world", 500)
+			err = client.receives("world", 500)
 		} else {
-			err = client.hears("", 2)
+			err = client.receives("", 2)
 		}
 		if err != nil {
 			t.Errorf("%s: the pod: %v", c.name, err)

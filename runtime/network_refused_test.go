@@ -158,7 +158,7 @@ func TestPodNetworkWithNftablesOnly(t *testing.T) {
 	echo(t, world, ":53", "world")
 	run(t, "nft", "flush", "ruleset")
 	client := dialUDP(t, h.path(p.UID, "net"), "192.0.2.2:53")
-	eventually(t, func() error { return client.hears("world", 10) })
+	eventually(t, func() error { return client.receives("world", 10) })
 	h.tearDown(p.UID)
 	if rules := run(t, "nft", "list", "ruleset"); strings.Contains(rules, p.UID) {
 		t.Errorf("left:\n%s", rules)

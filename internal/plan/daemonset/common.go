@@ -27,7 +27,7 @@ func (d Digest) clearLapsed() Digest {
 	return d
 }
 
-// rosterTag returns the first four bytes. They depend only on the names in the roster.
+// rosterTag returns the first four bytes. They depend only on the names in the roster, except in a JobDigest.
 func (d Digest) rosterTag() uint32 {
 	d = d.clearLapsed()
 	return binary.BigEndian.Uint32(d[:])
