@@ -111,7 +111,7 @@ func TestACopiedDiskIsNoMove(t *testing.T) {
 		awaitReport(2*time.Minute, copied)
 		awaitReport(2*time.Minute, hosts[0], hosts[1])
 
-		// The copy contacts the other hosts at random, and a host that it omits for conflictExpiry forgets the conflict.
+		// The copy contacts the other hosts at random. Their status does not depend on that: see TestEveryHostShowsACloneWhileItRuns.
 		awaitReport(10*time.Minute, hosts[0])
 		awaitReport(10*time.Minute, hosts[1])
 	})

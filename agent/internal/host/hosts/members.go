@@ -2,6 +2,7 @@ package hosts
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -87,6 +88,8 @@ func (m *Manager) RefreshMembers() {
 }
 
 // PublishNameConflicts adds a condition to Nodes whose name two hosts use. No event marks the end of a conflict, so it schedules a refresh.
+//
+// In a large fleet, few other hosts observe both machines. So a conflict about this host also becomes a problem in its Report.
 func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 	before := m.nameConflicts
 	m.nameConflicts = map[string]corev1.NodeCondition{}
@@ -95,7 +98,9 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 			continue
 		}
 		m.refreshMembersBy(m.Now().Add(core.Tick))
-		err := fmt.Errorf("two hosts are named %s, at %s and %s, and both keep running: on the copy, change the hostname or node.name, and run picket reset", c.Node, c.Addresses[0], c.Addresses[1])
+		at := slices.SortedFunc(slices.Values(c.Addresses[:]), netip.AddrPort.Compare) // both machines write the same message
+		err := fmt.Errorf("two hosts are named %s, at %s and %s, and both keep running: on the copy, change the hostname or node.name, "+
+			"and run picket reset", c.Node, at[0], at[1])
 		m.nameConflicts[c.Node] = nodes.ProblemCondition(condition.NameTakenTwice.Type, reasons.NodeNameTakenTwice, err.Error(), c.Since)
 		if _, reported := before[c.Node]; !reported {
 			m.Warn(reasons.NodeNameTakenTwice, err)
@@ -107,6 +112,8 @@ func (m *Manager) PublishNameConflicts(conflicts []cluster.Conflict) {
 			m.PublishNode(m.NodeEntry(name))
 		}
 	}
+
+	m.SetProblem(condition.NameTakenTwice, reasons.NodeNameTakenTwice, m.nameConflicts[m.Node.Name].Message)
 }
 
 func (m *Manager) memberChanged(n *nodes.Node, was, is Member) {

@@ -41,7 +41,7 @@ type Node struct {
 	Written  *corev1.Node                  // written through the API: labels, annotations, taints, unschedulable; nil if nothing was
 	Range    *PodRange                     // nil if the host has never had a pod range
 	Health   Health                        // nil until it is published
-	Conflict *corev1.NodeCondition         // nil unless two hosts have this name
+	Conflict *corev1.NodeCondition         // nil unless this agent has observed two hosts with this name
 	ReadyAt  time.Time                     // when this host last saw Ready change
 	Bare     map[types.NamespacedName]bool // the bare pods of another host that are published here
 	Current  *corev1.Node                  // the composed Node; only for this host
@@ -217,15 +217,16 @@ func (n *Node) ignoredLabels() string {
 
 // allConditions returns all conditions. It omits the problems of an unreachable host, which may have been solved since.
 func (n *Node) allConditions() (list []corev1.NodeCondition) {
-	if n.Conflict != nil {
+	var problems map[corev1.NodeConditionType]Problem
+	if n.Ready().Status != corev1.ConditionUnknown {
+		problems = n.problems()
+	}
+	if _, isReported := problems[condition.NameTakenTwice.Type]; n.Conflict != nil && !isReported {
 		list = append(list, *n.Conflict)
 	}
-	if n.Ready().Status != corev1.ConditionUnknown {
-		problems := n.problems()
-		for _, kind := range slices.Sorted(maps.Keys(problems)) {
-			p := problems[kind]
-			list = append(list, ProblemCondition(kind, p.Reason, p.Message, p.Since.Time))
-		}
+	for _, kind := range slices.Sorted(maps.Keys(problems)) {
+		p := problems[kind]
+		list = append(list, ProblemCondition(kind, p.Reason, p.Message, p.Since.Time))
 	}
 	if s, ok := n.Health.(Status); ok && s.StorageError != "" && n.Report.Problems[condition.StorageFailed.Type].Message == "" {
 		list = append(list, ProblemCondition(condition.StorageFailed.Type, reasons.CannotWrite, s.StorageError, s.StorageSince))
