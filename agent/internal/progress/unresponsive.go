@@ -8,6 +8,7 @@ import (
 	"github.com/picketd/picket/agent/internal/host/specs"
 	"github.com/picketd/picket/internal/advice/condition"
 	"github.com/picketd/picket/internal/plan/daemonset"
+	"github.com/picketd/picket/internal/protocol/finding"
 )
 
 // A host can answer gossip and still take no part in an update, because it cannot save, or because no connection to it works. Such a host is
@@ -100,7 +101,7 @@ func (m *Manager) IsUnresponsive(d *specs.Entry, node string) bool {
 }
 
 // HalfBroken returns the hosts that probably cannot receive or save a new object: they are unresponsive, report that they cannot save, or
-// another host cannot connect to them. If only that link were broken, they would report it too.
+// this host cannot connect to them. If only that link were broken, they would report it too.
 func (m *Manager) HalfBroken() map[string]bool {
 	broken := map[string]bool{}
 	for _, d := range m.specs.Entries {
@@ -108,15 +109,20 @@ func (m *Manager) HalfBroken() map[string]bool {
 			broken[node] = broken[node] || m.IsUnresponsive(d, node)
 		}
 	}
-	for name, n := range m.hosts.Nodes {
-		for _, f := range n.Report.Problems[condition.PeerUnreachable.Type].Findings {
-			if blamed := m.hosts.Nodes[f.Host]; blamed != nil && blamed.Report.Problems[condition.PeerUnreachable.Type].Message == "" {
-				broken[f.Host] = true
-			}
-		}
+	for name := range m.hosts.Nodes {
 		broken[name] = broken[name] || m.hosts.StorageErrorOf(name) != ""
 	}
+	for _, f := range m.unreachablePeersOf(m.Node.Name) {
+		if m.hosts.Nodes[f.Host] != nil && len(m.unreachablePeersOf(f.Host)) == 0 {
+			broken[f.Host] = true
+		}
+	}
 	return broken
+}
+
+// unreachablePeersOf returns the connections that fail according to a host's Report.
+func (m *Manager) unreachablePeersOf(node string) []finding.Finding {
+	return m.hosts.FullNode(node).Report.Problems[condition.PeerUnreachable.Type].Findings
 }
 
 // describeUnresponsive returns daemonset.Status.Silent for an unresponsive host.

@@ -2,6 +2,7 @@ package jobs_test
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 
 	"github.com/picketd/picket/agent/internal/agenttest"
+	"github.com/picketd/picket/cluster/clustertest"
 	"github.com/picketd/picket/internal/plan/job"
 	"github.com/picketd/picket/internal/protocol/reasons"
 	"github.com/picketd/picket/internal/testkit/longtest"
@@ -46,6 +48,25 @@ func TestJobSkipsAHostWithoutConnections(t *testing.T) {
 			f.ExitTask(h, 0)
 		}
 		f.Within(time.Minute, "the Job is complete", func() bool { return strings.HasPrefix(door.TaskSummary(), "Complete/") })
+	})
+}
+
+// The other hosts relay between the door and the host.
+func TestJobRunsOnAHostThatOnlyTheDoorCannotReach(t *testing.T) {
+	agenttest.WithJobs(t, 3, 0, func(_ *testing.T, f *agenttest.JobFleet) {
+		door, distant := f.Hosts[0], f.Hosts[2]
+		pair := []string{door.Config.Node.Name, distant.Config.Node.Name}
+		f.Net.Drop(func(t clustertest.Traffic) bool {
+			return t.Stream && slices.Contains(pair, t.From) && slices.Contains(pair, t.To)
+		})
+		f.Within(10*time.Minute, "both hosts report the link", func() bool {
+			problems := door.HostProblems()
+			return strings.Contains(problems, "reported by host-01") && strings.Contains(problems, "reported by host-03")
+		})
+
+		door.Apply(agenttest.TaskOf("", "", "nodeSelector: {kubernetes.io/hostname: host-03}"))
+		f.ExitTask(distant, 0)
+		f.Within(time.Minute, "the Job is complete", func() bool { return door.TaskSummary() == "Complete/CompletionsReached: Succeeded" })
 	})
 }
 
